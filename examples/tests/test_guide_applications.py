@@ -49,8 +49,8 @@ async def test_the_order_of_the_readme_is_charged(load, capsys):
     await simulate(scenario, [shop.order])
 
 
-@pytest.mark.parametrize("is_approved", [True, False])
-async def test_the_order_of_llms_txt_is_packed_or_refunded(load, is_approved):
+@pytest.mark.parametrize(("is_approved", "skip"), [(True, []), (False, NO_FAULTS)])
+async def test_the_order_of_llms_txt_is_packed_or_refunded(load, is_approved, skip):
     shop = await load("shop", blocks_of(GUIDE.parent / "llms.txt")[0])
 
     async def scenario(sim):
@@ -61,7 +61,7 @@ async def test_the_order_of_llms_txt_is_packed_or_refunded(load, is_approved):
         assert is_packed == is_approved or sim.cancelled
         assert effects.standing["charge"] == (1 if is_packed else 0)
 
-    await simulate(scenario, [shop.order])
+    await simulate(scenario, [shop.order], skip=skip)
 
 
 async def test_flask_pays_one_bonus(load):
@@ -175,7 +175,7 @@ async def test_the_deadline_of_an_approval_holds_without_workers(hours, is_in_ti
         await support.start(sim.store, 1, "cold")
         await sim.run(until=HOUR)
         asked = await page["questions"](sim.store, support.id(1))
-        assert asked or sim.cancelled
+        assert asked
         sim.clock.advance(hours * HOUR)
         for question in asked:
             assert await page["approve"](sim.store, 1, question.key) == is_in_time
@@ -184,11 +184,10 @@ async def test_the_deadline_of_an_approval_holds_without_workers(hours, is_in_ti
             for question in asked:
                 assert await page["approve"](sim.store, 1, question.key) == is_in_time
             await sim.run(until=support.id(1))
-        refunds = effects.standing["send_refund"]
-        assert refunds == is_in_time or (sim.cancelled and not refunds)
+        assert effects.standing["send_refund"] == is_in_time
         await delete(sim.store, support.id(1))
         for question in asked:
             with pytest.raises(NotAsked, match="there is no workflow"):
                 await page["approve"](sim.store, 1, question.key)
 
-    await simulate(scenario, [support])
+    await simulate(scenario, [support], skip=NO_FAULTS)

@@ -212,9 +212,16 @@ async def test_a_review_is_asked_for_after_a_week(shop):
     await simulate(scenario, [shop.reviews.ask_for_review])
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(("hours", "most_mails"), [(0, 1), (12, 1), (36, 2), (60, 3)])
-async def test_the_first_decision_counts_and_ends_the_reminders(shop, hours, most_mails):
+@pytest.mark.parametrize(
+    ("hours", "most_mails", "skip"),
+    [
+        (0, 1, ALL_FAULTS),
+        (12, 1, ALL_FAULTS),
+        pytest.param(36, 2, [], marks=pytest.mark.slow),
+        (60, 3, ALL_FAULTS),
+    ],
+)
+async def test_the_first_decision_counts_and_ends_the_reminders(shop, hours, most_mails, skip):
     discount, decide = shop.discounts.discount, shop.discounts.decide
 
     async def scenario(sim):
@@ -228,7 +235,7 @@ async def test_the_first_decision_counts_and_ends_the_reminders(shop, hours, mos
         assert await sim.run(until=discount.id(1)) == Finished("rejected") or sim.cancelled
         assert 1 <= len(mails) <= most_mails or (sim.cancelled and not mails)
 
-    await simulate(scenario, [discount], fail_on_io=True)
+    await simulate(scenario, [discount], skip=skip, fail_on_io=True)
 
 
 async def test_a_cancelled_discount_is_closed(shop):

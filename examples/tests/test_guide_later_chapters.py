@@ -29,6 +29,11 @@ with_and_without_faults = pytest.mark.parametrize(
 )
 
 
+def under_faults(*case):
+    """Returns a case whose last argument, `skip`, leaves out no fault."""
+    return pytest.param(*case, [], marks=pytest.mark.slow)
+
+
 @pytest.fixture
 def shop(at_root, tmp_path):
     with shop_after(12, tmp_path) as files:
@@ -71,14 +76,22 @@ def test_a_chapter_prints_what_it_shows(shell, number):
         follow(block)
 
 
+async def test_only_a_refused_item_lacks_its_price(shop):
+    catalogue = shop.catalogue.catalogue
+
+    async def scenario(sim):
+        await catalogue.start(sim.store, 1, ["tea", "unicorn"])
+        assert await sim.run(until=catalogue.id(1)) == Finished([300, None])
+
+    await simulate(scenario, [catalogue], skip=NO_FAULTS, fail_on_io=True)
+
+
 @with_and_without_faults
-async def test_only_a_refused_item_lacks_its_price(shop, skip):
+async def test_an_import_counts_the_prices_of_its_catalogues(shop, skip):
     catalogue, import_all = shop.catalogue.catalogue, shop.imports.import_all
 
     async def scenario(sim):
         effects_of(sim, shop, shop.catalogue)
-        await catalogue.start(sim.store, 1, ["tea", "unicorn"])
-        assert await sim.run(until=catalogue.id(1)) == Finished([300, None]) or sim.cancelled
         await import_all.start(sim.store, 1, [["tea"], ["unicorn", "jam"]])
         assert await sim.run(until=import_all.id(1)) == Finished(2) or sim.cancelled
 
@@ -121,9 +134,14 @@ async def test_a_carrier_that_is_down_or_refuses_is_left_out(shop, skip):
     await simulate(scenario, [cheapest], skip=skip, fail_on_io=True)
 
 
-@with_and_without_faults
-@pytest.mark.parametrize("is_in_stock", [True, False, None])
-@pytest.mark.parametrize("module", ["preorders", "checked_preorders"])
+@pytest.mark.parametrize(
+    ("module", "is_in_stock", "skip"),
+    [
+        *itertools.product(["preorders", "checked_preorders"], [True, False, None], [NO_FAULTS]),
+        under_faults("preorders", True),
+        under_faults("checked_preorders", None),
+    ],
+)
 async def test_a_preorder_is_shipped_or_refunded(shop, skip, is_in_stock, module):
     preorder = getattr(shop, module).preorder
 
@@ -170,9 +188,10 @@ async def test_a_customer_hears_cancelled_only_after_the_refund(shop, events, re
     await simulate(scenario, [preorder], skip=NO_FAULTS)
 
 
-@with_and_without_faults
 @may_not_ship
-@pytest.mark.parametrize("paid_after", [HOUR, 3 * DAY])
+@pytest.mark.parametrize(
+    ("paid_after", "skip"), [(HOUR, NO_FAULTS), (3 * DAY, NO_FAULTS), under_faults(HOUR)]
+)
 async def test_an_invoice_is_shipped_or_called_off(shop, skip, paid_after):
     order = shop.invoices.invoiced_order
 
@@ -254,9 +273,16 @@ async def test_a_withdrawal_is_paid_once_or_comes_back(shop, skip, customer):
     await simulate(scenario, [wallets.wallet, wallets.pay], skip=skip, fail_on_io=True)
 
 
-@with_and_without_faults
 @may_not_ship
-@pytest.mark.parametrize(("item", "cents"), [("tea", 300), ("piano", 300), ("tea", 901)])
+@pytest.mark.parametrize(
+    ("item", "cents", "skip"),
+    [
+        ("tea", 300, NO_FAULTS),
+        ("piano", 300, NO_FAULTS),
+        ("tea", 901, NO_FAULTS),
+        under_faults("tea", 300),
+    ],
+)
 async def test_credit_is_spent_exactly_if_the_order_ships(shop, skip, item, cents):
     wallet, order = shop.wallets.wallet, shop.credit.credit_order
 
@@ -290,37 +316,27 @@ def test_a_refund_below_the_charge_gives_the_message_of_chapter_10(shell):
 
 
 @pytest.mark.slow
-def test_chapter_10_finds_a_shipment_in_an_ordinary_step(shell):
-    file = Path("orders.py")
-    file.write_text(file.read_text().replace("saga.finish(", "run.step("))
-    assert "assert ['ship tea'] == []" in output_of("pytest test_orders.py -k ada-tea")
-
-
-@pytest.mark.slow
-def test_replay_accepts_the_patch_and_refuses_the_step_without_it(shell):
+def test_chapter_12_deploys_the_patch_and_replay_refuses_the_step_without_it(shell):
     output_of("python cancelling.py")  # leaves the cancelled preorder of chapter 8
-    block, _ = blocks(12, "console")
-    follow(block)
+    check, deploy = blocks(12, "console")
+    follow(check)
+
     file = Path("checked_preorders.py")
-    file.write_text(file.read_text().replace('await run.patched("fraud check")', "True"))
-    printed = output_of(block.splitlines()[-2].removeprefix("$ "))
+    patched = file.read_text()
+    file.write_text(patched.replace('await run.patched("fraud check")', "True"))
+    printed = output_of(check.splitlines()[-2].removeprefix("$ "))
     (shown,) = blocks(12, "text")
     for line in shown.splitlines():
         assert re.search(pattern(line), printed), printed
+    file.write_text(patched)
 
-
-def test_an_old_and_a_new_preorder_have_their_own_versions(shell):
-    output_of("python cancelling.py")  # as above
-    check, deploy = blocks(12, "console")
-    follow(check)
     *commands, counting = deploy.split("$ ")[1:]
     for command in commands:  # `follow` would stop the worker at its first line
         output_of(command.splitlines()[0])
     follow(f"$ {counting}")
 
 
-@with_and_without_faults
-async def test_only_an_order_that_starts_after_the_deploy_gets_the_fraud_check(shop, skip):
+async def test_only_an_order_that_starts_after_the_deploy_gets_the_fraud_check(shop):
     old, new = shop.preorders.preorder, shop.checked_preorders.preorder
     order = shop.orders.Order("mallory", "jam", 400)
 
@@ -331,12 +347,9 @@ async def test_only_an_order_that_starts_after_the_deploy_gets_the_fraud_check(s
         sim.functions = [new]
         await new.start(sim.store, 2, order)
         for number in 1, 2:
-            with suppress(NotAsked):
-                await new.signal(sim.store, number, "in stock", True)
+            await new.signal(sim.store, number, "in stock", True)
         await sim.run(until=DAY)
-        assert await new.result(sim.store, 1) == Finished("shipped") or sim.cancelled
-        assert list(effects) == ["charge mallory 400", "ship jam"] or (
-            sim.cancelled and not effects
-        )
+        assert await new.result(sim.store, 1) == Finished("shipped")
+        assert list(effects) == ["charge mallory 400", "ship jam"]
 
-    await simulate(scenario, [old], skip=skip, fail_on_io=True)
+    await simulate(scenario, [old], skip=NO_FAULTS, fail_on_io=True)

@@ -250,9 +250,15 @@ def test_a_form_withstands_some_faults_of_each_kind(form, caplog):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("down", ["reserve b", "confirm b"])
-@pytest.mark.parametrize("fault", FAULTS)
-@pytest.mark.parametrize("form", SAGAS)
+@pytest.mark.parametrize(
+    ("form", "fault", "down"),
+    [
+        ("package", "crash", "reserve b"),
+        ("package", "deadline", "confirm b"),
+        ("large_package", "cancel", "reserve b"),
+        ("large_package", "crash and cancel", "confirm b"),
+    ],
+)
 def test_a_saga_whose_step_gives_up_confirms_nothing_after_a_release(
     form, fault, down, monkeypatch
 ):

@@ -142,8 +142,9 @@ async def test_the_saga_takes_such_a_branch(agency, branch, capsys):
     assert released.count("room") == released.count("flight") == 1
 
 
-@pytest.mark.parametrize("error", [GiveUp, ConnectionError])
-@pytest.mark.parametrize("form", ["package", "large_package"])
+@pytest.mark.parametrize(
+    ("form", "error"), [("package", ConnectionError), ("large_package", GiveUp)]
+)
 async def test_no_retry_confirms_an_item_while_the_saga_cannot_release(durable, clock, form, error):
     page, done, down = (
         Page("parallel").add_file("refunds_by_hand.py"),

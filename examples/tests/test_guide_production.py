@@ -83,8 +83,10 @@ async def test_late_repeats_ship_nothing(shop):
     await simulate(scenario, [shop.purchases.purchase], skip=NO_FAULTS)
 
 
-@pytest.mark.parametrize("item", ["tea", "piano", "unicorn"])
-async def test_the_row_says_shipped_exactly_if_the_item_is_paid_and_shipped(shop, item):
+@pytest.mark.parametrize(
+    ("item", "skip"), [("tea", []), ("piano", NO_FAULTS), ("unicorn", NO_FAULTS)]
+)
+async def test_the_row_says_shipped_exactly_if_the_item_is_paid_and_shipped(shop, item, skip):
     purchase = shop.purchases.purchase
 
     async def scenario(sim):
@@ -103,4 +105,4 @@ async def test_the_row_says_shipped_exactly_if_the_item_is_paid_and_shipped(shop
         )
         assert (status, list(shop.services.done.values())) == expected
 
-    await simulate(scenario, [purchase], fail_on_io=True)
+    await simulate(scenario, [purchase], skip=skip, fail_on_io=True)

@@ -12,9 +12,10 @@ from examples.tests.pages import FormerRecipes, Page
 from examples.tests.test_senders_are_tested import sources
 
 ON_SERVERS = [pytest.param(kind, marks=pytest.mark.slow) for kind in ("postgres", "redis")]
+on_each_store = pytest.mark.parametrize("shop", ["sqlite", *ON_SERVERS], indirect=True)
 
 
-@pytest.fixture(params=["sqlite", *ON_SERVERS])
+@pytest.fixture(params=["sqlite"])
 def shop(request, tmp_path):
     if request.param == "sqlite":
         yield SqliteFile(tmp_path)
@@ -52,6 +53,7 @@ async def other_work(run: Run) -> None:
     """A shop is never idle, so what runs again after a restore has other fencing tokens."""
 
 
+@on_each_store
 async def test_a_subscription_charges_each_month_once(shop):
     page, bank = page_with_service("loops", "charge")
 
@@ -134,6 +136,7 @@ async def test_each_rent_is_booked_once(shop):
     assert sorted(books.effects) == [701, 702, 703, 704, 705, 801, 802, 803, 804, 805]
 
 
+@on_each_store
 @pytest.mark.parametrize("name", ["basket", "in_order"])
 async def test_a_new_message_counts_and_a_lost_one_is_not_applied_twice(shop, name):
     page, service = FormerRecipes(), Service()

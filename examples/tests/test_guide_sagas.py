@@ -48,6 +48,8 @@ CASES = [
     for name, (_, actions, signals) in SAGAS.items()
     for refused in dict.fromkeys(["", *actions, "silence" if signals else ""])
 ]
+# These also meet faults, which lead to the undos of a saga that nobody refuses.
+UNDER_FAULTS = [*((name, "") for name in SAGAS), ("checkout", "ship")]
 
 
 class Ledger:
@@ -143,15 +145,23 @@ def test_each_saga_of_the_page_is_simulated():
     assert sagas == {*SAGAS, "sale", "pickup", "ride"}
 
 
+@pytest.mark.parametrize(("name", "refused"), [one for one in CASES if one not in UNDER_FAULTS])
+async def test_a_refused_saga_leaves_nothing(page, name, refused):
+    scenario = partial(all_or_nothing, page, name, refused)
+    await simulate(scenario, workflows_of(page), skip=NO_FAULTS)
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize(("name", "refused"), CASES)
+@pytest.mark.parametrize(("name", "refused"), UNDER_FAULTS)
 async def test_a_saga_does_all_or_nothing(page, name, refused):
     await simulate(partial(all_or_nothing, page, name, refused), workflows_of(page))
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("free", "refused"), [(1, ""), (0, ""), (1, "charge")])
-async def test_the_counter_is_exact(page, tmp_path, free, refused):
+@pytest.mark.parametrize(
+    ("free", "refused", "skip"), [(1, "", []), (0, "", NO_FAULTS), (1, "charge", NO_FAULTS)]
+)
+async def test_the_counter_is_exact(page, tmp_path, free, refused, skip):
     engine = create_engine(f"sqlite:///{tmp_path}/shop.db")
     page["Session"].configure(bind=engine)
     sale = page["sale"]
@@ -171,7 +181,7 @@ async def test_the_counter_is_exact(page, tmp_path, free, refused):
         assert is_sold or refused or not free or sim.cancelled
 
     try:
-        await simulate(scenario, [sale])
+        await simulate(scenario, [sale], skip=skip)
     finally:
         engine.dispose()
 
@@ -194,10 +204,15 @@ async def test_a_ride_is_invoiced_or_refunded(page, is_unlocked):
 
 
 @pytest.mark.parametrize(
-    "skip",
-    [pytest.param(NO_FAULTS, id="plain"), pytest.param([], id="faults", marks=pytest.mark.slow)],
+    ("events", "skip"),
+    [
+        ("", NO_FAULTS),
+        ("collected", NO_FAULTS),
+        ("collected cancel", NO_FAULTS),
+        ("cancel collected", NO_FAULTS),
+        pytest.param("collected cancel", [], marks=pytest.mark.slow),
+    ],
 )
-@pytest.mark.parametrize("events", ["", "collected", "collected cancel", "cancel collected"])
 async def test_a_collected_item_stays_paid_although_no_worker_runs(page, skip, events):
     pickup, may_hand_over = page["pickup"], page["may_hand_over"]
 

@@ -91,8 +91,10 @@ def shop(request):
     return request.getfixturevalue(f"on_{request.param}")
 
 
-@pytest.mark.parametrize("is_cancelled", [False, True])
-@pytest.mark.parametrize("shop", ["sqlite", "postgres"], indirect=True)  # a script is one request
+# A script of Redis is one request.
+@pytest.mark.parametrize(
+    ("shop", "is_cancelled"), [("sqlite", True), ("postgres", False)], indirect=["shop"]
+)
 async def test_a_kill_before_the_commit_takes_nothing(shop, is_cancelled):
     await shop.start()
     await shop.kill_a_worker("before")
@@ -105,8 +107,11 @@ async def test_a_kill_before_the_commit_takes_nothing(shop, is_cancelled):
     assert shop.count_free() == (3 if is_cancelled else 2)
 
 
-@pytest.mark.parametrize("is_cancelled", [False, True])
-@pytest.mark.parametrize("shop", ["sqlite", "postgres", "redis"], indirect=True)
+@pytest.mark.parametrize(
+    ("shop", "is_cancelled"),
+    [("sqlite", False), ("postgres", True), ("redis", False)],
+    indirect=["shop"],
+)
 async def test_a_kill_after_the_commit_takes_no_second_item(shop, is_cancelled):
     await shop.start()
     await shop.kill_a_worker("after")

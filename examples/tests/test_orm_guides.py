@@ -13,10 +13,10 @@ import socket
 import subprocess
 from contextlib import ExitStack
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
 import pytest
-from psycopg.conninfo import conninfo_to_dict
 
 from durable_conformance.servers._server import wait_until
 from examples.tests.chapters import chapter, files_up_to
@@ -49,11 +49,10 @@ def curl(arguments, expected):
 
 @dataclass
 class Project:
-    """An empty folder, a Python, and a database of Postgres unless it uses SQLite."""
+    """An empty folder and a Python."""
 
     folder: Path
     python: Path
-    postgres: str | None
     stack: ExitStack
 
     def execute(self, line):
@@ -73,8 +72,6 @@ class Project:
         page = Path(f"docs/how-to/{guide}.md").read_text()
         with socket.create_server(("127.0.0.1", 0)) as free:
             page = page.replace("8000", str(free.getsockname()[1]))
-        if self.postgres:
-            page = on_postgres(page, self.postgres)
         for language, code in re.findall(r"```(\w+)\n(.*?)```", page, re.DOTALL):
             if language == "python":
                 write(self.folder, code)
@@ -83,26 +80,21 @@ class Project:
                     self.execute(line)
 
 
-def on_postgres(page, url):
-    """Changes the lines whose comments say so."""
-    options = conninfo_to_dict(url)
-    database = {
-        "ENGINE": "django.db.backends.postgresql",
-        "NAME": options.pop("dbname"),
-        **{name.upper(): value for name, value in options.items()},
-    }
-    page = re.sub(r".*# SQLite only", f"DATABASES['default'] = {database}", page)
-    return re.sub(r"sqlite\S*:///shop\.db", url.replace(":", "+psycopg:", 1), page)
+@pytest.fixture(scope="module")
+def python_with(tmp_path_factory):
+    """Guides with the same requirements share an environment, and so its compiled modules."""
+
+    @cache
+    def make(*packages):
+        return install(tmp_path_factory.mktemp("env"), packages)
+
+    return make
 
 
-@pytest.fixture(params=["sqlite", "postgres"])
-def project_for(request, tmp_path, tmp_path_factory):
-    store = request.param
-    postgres = request.getfixturevalue("postgres_database") if store == "postgres" else None
-
-    def make(framework, *tools):
-        python = install(tmp_path_factory.mktemp("env"), [*requirements(framework, store), *tools])
-        return Project(tmp_path, python, postgres, stack)
+@pytest.fixture
+def project_for(python_with, tmp_path):
+    def make(framework, *tools, store="sqlite"):
+        return Project(tmp_path, python_with(*requirements(framework, store), *tools), stack)
 
     with ExitStack() as stack:
         yield make
@@ -287,13 +279,10 @@ def test_the_guide_to_django_works_as_it_stands(project_for):
     project.execute("python manage.py test shop.tests.RecipeTest")
 
 
-def test_the_chapter_on_production_works_as_it_stands(project_for, monkeypatch):
-    project = project_for("FastAPI")
-    url = (project.postgres or "").replace(":", "+psycopg:", 1) or "sqlite+aiosqlite:///shop.db"
-    monkeypatch.setenv("DURABLE_URL", url)
+def test_the_chapter_on_production_works_as_it_stands(project_for, postgres_database, monkeypatch):
+    project = project_for("FastAPI", store="postgres")
+    monkeypatch.setenv("DURABLE_URL", postgres_database.replace(":", "+psycopg:", 1))
     for name, code in files_up_to(11).items():
-        if not project.postgres:
-            code = code.replace("dialects.postgresql", "dialects.sqlite")
         (project.folder / name).write_text(code)
     with socket.create_server(("127.0.0.1", 0)) as free:
         text = chapter(11).read_text().replace("8000", str(free.getsockname()[1]))

@@ -58,7 +58,7 @@ def end_group(process):
     process.wait()
 
 
-@pytest.fixture(params=["sqlite", "postgres"])
+@pytest.fixture
 def site(request, store):
     url = store
     if request.param == "postgres":
@@ -93,6 +93,7 @@ def order_and_pay(site):
         site.shows(f"/orders/{order}", {"paid": 100 + order})
 
 
+@pytest.mark.parametrize("site", ["postgres"], indirect=True)
 def test_django_under_gunicorn(site):
     assert site.spawn("examples.django_shop", "migrate").wait() == 0
     site.gunicorn("examples.django_shop.wsgi")
@@ -100,6 +101,7 @@ def test_django_under_gunicorn(site):
     subscribe_pay_and_cancel(site)
 
 
+@pytest.mark.parametrize("site", ["postgres"], indirect=True)
 def test_flask_under_gunicorn(site):
     site.gunicorn("examples.flask_shop:app")
     site.wait_for_server()

@@ -22,6 +22,7 @@ def test_the_command_in_the_readme_installs_what_the_example_imports() -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_the_example_runs_and_its_books_balance(store: str) -> None:
     """The one command submits, kills, approves, and ends with balanced books and exit code zero."""

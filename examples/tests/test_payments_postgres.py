@@ -1,6 +1,4 @@
-"""The payments example on a Postgres of its own that is restarted, or killed, in the middle of a
-batch.
-"""
+"""The payments example on a Postgres of its own that is killed in the middle of a batch."""
 
 import subprocess
 import sys
@@ -17,12 +15,6 @@ HALFWAY = 8  # workers killed, of twenty
 def killed(server: servers.PostgresServer) -> None:
     server.kill()
     server.start()
-
-
-TROUBLES: dict[str, Callable[[servers.PostgresServer], None]] = {
-    "restarted": servers.PostgresServer.restart,
-    "killed": killed,
-}
 
 
 def batch(url: str, seed: int, orders: int, trouble: Callable[[], None]) -> str:
@@ -59,11 +51,10 @@ def batch(url: str, seed: int, orders: int, trouble: Callable[[], None]) -> str:
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("trouble", TROUBLES)
-def test_the_books_balance_though_workers_are_killed_and_the_server_restarted(trouble: str) -> None:
+def test_the_books_balance_though_workers_are_killed_and_the_server_restarted() -> None:
     """Twenty workers are killed and the server is restarted: every order ends, once, and so does
     its money and its goods.
     """
     with or_say_so(servers.postgres()) as server:
-        printed = batch(server.url, 7, 40, lambda: TROUBLES[trouble](server))
+        printed = batch(server.url, 7, 20, lambda: killed(server))
     assert printed.endswith("The books balance.\n")

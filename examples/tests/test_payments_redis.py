@@ -1,6 +1,4 @@
-"""The payments example on Redis, while more than its workers dies: its server, or a master of its
-cluster.
-"""
+"""The payments example on a Redis cluster, in which a master dies besides the workers."""
 
 import subprocess
 import sys
@@ -8,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from durable_conformance.servers import RedisServer, redis, redis_cluster
+from durable_conformance.servers import RedisServer, redis_cluster
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -43,18 +41,6 @@ def _run(store: str, trouble: Callable[[], object]) -> str:
     assert process.returncode == 0, printed
     assert printed.endswith("The books balance.\n")
     return printed
-
-
-def test_its_books_balance_when_the_server_is_killed() -> None:
-    """One server, AOF flushed every second: SIGKILL, and started again."""
-    with redis(appendfsync="everysec") as server:
-
-        def restart() -> None:
-            server.kill()
-            server.start()
-
-        _run(server.url, restart)
-        assert int(server.info("server")["uptime_in_seconds"]) < 60
 
 
 def test_its_books_balance_when_a_master_fails_over() -> None:

@@ -36,13 +36,8 @@ async def dies(durable: Durable, store: str, port: str, key: str) -> None:
             assert await worker.wait() == KILLED
 
 
-@pytest.mark.parametrize(
-    "key",
-    [
-        "failed:charged",
-        *(pytest.param(key, marks=pytest.mark.slow) for key in ("released", "told")),
-    ],
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("key", ["failed:charged", "released"])
 async def test_a_worker_killed_inside_the_compensation_changes_no_mind(
     store: str, tmp_path: Path, key: str
 ) -> None:

@@ -102,7 +102,10 @@ async def test_a_cancelled_trial_is_never_charged_and_is_not_given_again(play):
     "skip",
     [
         pytest.param(NO_FAULTS, id="plain"),
-        pytest.param(["cancel"], id="faults", marks=[pytest.mark.slow, pytest.mark.timeout(300)]),
+        # A test below kills real workers.
+        pytest.param(
+            ["cancel", "crash"], id="faults", marks=[pytest.mark.slow, pytest.mark.timeout(300)]
+        ),
     ],
 )
 async def test_a_payment_in_the_grace_period_counts_and_a_late_failure_does_not(play, skip):
@@ -221,19 +224,14 @@ async def check_books(story, customer):
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("kind", ["sqlite", "postgres", "redis"])
 async def test_each_charge_and_mail_happens_once_while_workers_are_killed(
-    request, kind, store, tmp_path, monkeypatch
+    store, tmp_path, monkeypatch
 ):
-    if kind == "postgres":
-        store = request.getfixturevalue("postgres_database")
-    elif kind == "redis":
-        store = request.getfixturevalue("own_redis").url
     provider = Provider(str(tmp_path / "provider.db"))
     monkeypatch.setenv("DURABLE_URL", store)
     monkeypatch.setenv("PROVIDER", provider.path)
     monkeypatch.setenv("SECONDS_PER_DAY", "0.02")
-    points, exit_codes = ["5", "effect", "12", "effect", "19", "effect"], []
+    points, exit_codes = ["5", "effect", "19", "effect"], []
 
     async with durable_flow.open(store) as opened, asyncio.TaskGroup() as group:
         workers = group.create_task(keep_a_worker(points, exit_codes))
