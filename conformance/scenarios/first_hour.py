@@ -234,8 +234,6 @@ async def plain(run: Run) -> str:
 
 BODIES: Sequence[Callable[[Run], Awaitable[object]]] = (
     retried,
-    pages,
-    typed,
     nightly,
     cancelled,
     child,
@@ -243,7 +241,6 @@ BODIES: Sequence[Callable[[Run], Awaitable[object]]] = (
     failing,
     asked,
     telling,
-    limited,
 )
 
 

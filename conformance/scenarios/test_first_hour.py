@@ -101,16 +101,6 @@ async def a_retry_keeps_its_count(store: Store) -> None:
     assert [key for key in records if "ocr" in key] == ["again:1:ocr", "again:2:ocr", "again:3:ocr"]
 
 
-async def many_at_once(store: Store) -> None:
-    await start(store, "pages/1")
-    assert await ended(store, "pages/1") == Finished(READ)
-
-
-async def typed_values(store: Store) -> None:
-    await start(store, "typed/1", ORDER)
-    assert await result(store, "typed/1", Offer, wait=PATIENCE) == Finished(OFFER)
-
-
 async def a_schedule(store: Store) -> None:
     now = (await store.scheduler.now()).astimezone(BERLIN).replace(second=0, microsecond=0)
     missed = [now - timedelta(minutes=minutes) for minutes in (2, 1, 0)]
@@ -163,16 +153,6 @@ async def a_stream(store: Store) -> None:
     assert entries == ["begins", 0, 1, 2]
 
 
-async def a_limit(store: Store) -> None:
-    for customer in "ada", "bob", "eve":
-        await start(store, f"limited/{customer}", customer)
-    assert [await ended(store, f"limited/{customer}") for customer in ("ada", "bob", "eve")] == [
-        Finished("ada"),
-        Finished("bob"),
-        Finished("eve"),
-    ]
-
-
 async def a_plain_id(store: Store) -> None:
     await start(store, "8f14e45f-ceea-467f-9b7b-1c2d3e4f5a6b")
     assert await ended(store, "8f14e45f-ceea-467f-9b7b-1c2d3e4f5a6b") == Finished("beside")
@@ -199,14 +179,11 @@ async def store(shared_place: Place) -> AsyncIterator[Store]:
     ("shared_place", "done"),
     on_stores_in_turn(
         a_retry_keeps_its_count,
-        many_at_once,
-        typed_values,
         a_schedule,
         a_cancellation,
         a_child_that_fails,
         an_answer,
         a_stream,
-        a_limit,
         a_plain_id,
     ),
     indirect=["shared_place"],

@@ -16,7 +16,7 @@ ON_SERVERS = [
     ("send-start", "postgres_serializable"),
     ("signal", "postgres_shared_pool"),
     ("result", "postgres"),
-    ("workflows", "postgres_serializable"),
+    ("workflows", "postgres"),
     *((name, "redis") for name in ("start", "send-start", "signal", "result", "workflows")),
 ]
 

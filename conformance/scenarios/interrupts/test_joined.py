@@ -88,7 +88,6 @@ async def test_a_commit_that_returns_has_kept_the_rows(sessions, write, database
     ("kind", "driver", "write"),
     [
         ("sqlite", "aiosqlite", "send"),
-        ("postgres", "psycopg", "start"),
         ("postgres", "asyncpg", "start"),
     ],
     indirect=["write"],

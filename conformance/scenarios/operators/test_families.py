@@ -7,15 +7,11 @@ import pytest
 from conformance.scenarios.operators.library import FAMILIES
 from conformance.scenarios.operators.search import Search, shortest_unexcused
 
-# One or two of each subject. This folder's command plays all families.
+# One of each main subject. This folder's command plays all families.
 PLAYED = [
-    "parent_and_child",
     "at_most_once",
-    "child_that_refunds",
     "child_in_a_cleanup",
-    "saga_of_steps",
     "block_of_steps",
-    "block_of_a_child",
     "finish_of_a_checkout",
     "counted_cleanup",
     "job_with_on_failure",

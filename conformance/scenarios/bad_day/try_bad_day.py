@@ -1,4 +1,7 @@
-"""A backlog, limits, priorities, cron, cancellations, a hung job, a poison job and a deploy."""
+"""A backlog, limits, priorities, cron, cancellations, a hung job, a poison job and a deploy.
+
+It takes minutes, so pytest runs this file only if it is named.
+"""
 
 import asyncio
 import sys
@@ -16,10 +19,7 @@ from durable_conformance import servers
 from durable_core import Failed, Finished
 from durable_flow.runtime import cancel, result
 
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.skipif(sys.platform == "win32", reason="a supervisor needs POSIX"),
-]
+pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="a supervisor needs POSIX")
 
 MINUTE = timedelta(minutes=1)
 MAILS = 600
@@ -33,10 +33,13 @@ BAD_ENDS = {
 }
 
 
-@pytest.fixture
-def url():
-    with servers.postgres() as server:
-        yield server.url
+@pytest.fixture(params=["sqlite", "postgres", "redis"])
+def url(request, tmp_path):
+    if request.param == "sqlite":
+        yield f"sqlite:///{tmp_path}/day.db"
+    else:
+        with getattr(servers, request.param)() as server:
+            yield server.url
 
 
 def open_snapshot(url, exits):
@@ -119,7 +122,8 @@ async def test_a_bad_day(url, tmp_path):
         with ExitStack() as exits:
             mails = await enqueue_backlog(store)
             early_exports = await enqueue_exports(store, "early")
-            open_snapshot(url, exits)
+            if url.startswith("postgres"):
+                open_snapshot(url, exits)
             old = exits.enter_context(day.workers("old"))
             urgent = await work_beside_the_backlog(store, day, early_exports)
             late_exports = await enqueue_exports(store, "late")
