@@ -73,16 +73,18 @@ async def test_kills_lose_no_page_and_no_count(tmp_path: Path) -> None:
         ended, deadline = None, time.monotonic() + 120
         for kill in itertools.count():
             worker = started(tmp_path)
-            began = len(await durable.checkpointer.load("document/1"))
-            while ended is None and (
-                kill >= KILLS or len(await durable.checkpointer.load("document/1")) < began + 4
-            ):
-                assert time.monotonic() < deadline
-                ended = await result(
-                    durable, "document/1", list[int], wait=timedelta(milliseconds=20)
-                )
-            worker.kill()
-            worker.wait()
+            try:
+                began = len(await durable.checkpointer.load("document/1"))
+                while ended is None and (
+                    kill >= KILLS or len(await durable.checkpointer.load("document/1")) < began + 4
+                ):
+                    assert time.monotonic() < deadline
+                    ended = await result(
+                        durable, "document/1", list[int], wait=timedelta(milliseconds=20)
+                    )
+            finally:
+                worker.kill()
+                worker.wait()
             if ended is not None:
                 break
         assert ended == Finished([-1 if page % 10 == 7 else page for page in range(PAGES)])
