@@ -98,7 +98,7 @@ async def keep_a_worker(place: Place) -> None:
             worker.wait()
 
 
-@on_store("postgres")
+@on_store("redis")
 async def test_two_holders_never_overlap_and_no_slot_is_left(shared_place):
     """RUN-HOLD, RUN-HOLD-WHOLE, RUN-HOLD-CANCEL, RUN-HOLD-ENDS"""
     place = shared_place.leased(SECOND)

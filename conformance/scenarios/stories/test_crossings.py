@@ -11,6 +11,14 @@ from conformance.scenarios.stories.library import STORIES
 from conformance.scenarios.stories.search import try_once
 from conformance.scenarios.stories.story import Setup
 
+WITH_EXCUSED_WRITES = [
+    "ask_beside_again",
+    "cancel_parent",
+    "each_revival_pays_once",
+    "result_of_beside_finish",
+    "revived_job_fails_again",
+]
+
 
 def writes_in(story):
     with watched_writes() as writes:
@@ -19,10 +27,6 @@ def writes_in(story):
                 trial = try_once(story, setup, Stall())
                 assert not trial.is_wrong, trial
     return writes
-
-
-def excuses_of(writes):
-    return {excuse for write in writes for excuse in write.excuses}
 
 
 @pytest.mark.parametrize("story", STORIES.values(), ids=str)
@@ -37,9 +41,6 @@ def test_each_excuse_is_needed():
     with watched_writes() as writes:
         for make_story in failover_stories.STORIES:
             asyncio.run(failover_stories.play(make_story()))
-    unneeded = EXCUSED.keys() - excuses_of(writes)
-    for story in STORIES.values():
-        if not unneeded:
-            break
-        unneeded -= excuses_of(writes_in(story))
-    assert not unneeded
+    for name in WITH_EXCUSED_WRITES:
+        writes += writes_in(STORIES[name])
+    assert {excuse for write in writes for excuse in write.excuses} == EXCUSED.keys()
