@@ -35,6 +35,12 @@ _FLAGS = (
     "--disable-background-networking",
     "--disable-component-update",
     "--disable-sync",
+    # Each page would cost more for the browser's own toolbar, and for a process of its own.
+    "--kiosk",
+    "--disable-extensions",
+    "--disable-site-isolation-trials",
+    "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,SpareRendererForSitePerProcess,"
+    "BackForwardCache,RenderDocument,ProactivelySwapBrowsingInstance",
 )
 _MANUAL_CLOCK = """
 window.manualTime = 0;

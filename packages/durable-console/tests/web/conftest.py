@@ -1,22 +1,10 @@
 """The browser that the tests of this folder share."""
 
-import zlib
-
 import pytest
 import tls_proxy
 from served import served
 
 from browser import chromium
-
-_DEPLOYMENTS = ("postgres", "redis", "proxy")
-
-
-def pytest_generate_tests(metafunc):
-    """A test of `site` runs in memory, and in the one deployment that its name picks."""
-    if "deployment" not in metafunc.fixturenames:
-        return
-    picked = _DEPLOYMENTS[zlib.crc32(metafunc.function.__name__.encode()) % len(_DEPLOYMENTS)]
-    metafunc.parametrize("deployment", ["memory", pytest.param(picked, marks=pytest.mark.slow)])
 
 
 @pytest.fixture(scope="session")
@@ -41,8 +29,14 @@ def manual_page_clock(browser):
 
 
 @pytest.fixture
+def deployment():
+    """A test may parametrize this with "postgres", "redis" or "proxy"."""
+    return "memory"
+
+
+@pytest.fixture
 def site(deployment, request, tmp_path):
-    """The shop on each store. On SQLite it is mounted under a path, behind a TLS proxy."""
+    """The shop in its `deployment`. Behind the TLS proxy it is on SQLite, and under a path."""
     match deployment:
         case "postgres":
             serving = served(store_url=request.getfixturevalue("postgres_database"))

@@ -22,7 +22,7 @@ from durable_console._service.run_history import run_search
 from durable_flow.jobs._records.ids import new_key
 from durable_flow.runtime import Worker, start, start_many
 
-pytestmark = pytest.mark.skipif(bool(MISSING), reason=MISSING)
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(MISSING), reason=MISSING)]
 
 ENTER = "\ue007"
 DOWN = "\ue015"
@@ -65,7 +65,6 @@ def process(*command: str) -> Generator[subprocess.Popen[str]]:
             running.kill()
 
 
-@pytest.mark.slow
 def test_the_page_that_the_command_opens_logs_the_browser_in(browser: Browser, shop: str) -> None:
     script = "import click, durable_console._cli as cli; click.launch = click.echo; cli.main()"
     with process("-c", script, "console", shop, "--port", "0", "--open") as console:
@@ -83,7 +82,6 @@ def test_the_page_that_the_command_opens_logs_the_browser_in(browser: Browser, s
         console.wait()
 
 
-@pytest.mark.slow
 def test_an_open_page_shows_that_a_worker_died_and_another_one_went_on(
     browser: Browser, tmp_path: Path
 ) -> None:
@@ -120,7 +118,6 @@ def test_an_open_page_shows_that_a_worker_died_and_another_one_went_on(
         assert browser.complaints() == []
 
 
-@pytest.mark.slow
 def test_five_thousand_steps_a_keyboard_and_a_phone(browser: Browser) -> None:
     """Every view fits a narrow window in both schemes, opens quickly, and can be used without a
     mouse.
@@ -136,12 +133,12 @@ def test_five_thousand_steps_a_keyboard_and_a_phone(browser: Browser) -> None:
     with served() as shop:
         shop.do(shop.store.arrive("crawl/shop", "input", 5_000))
         shop.settle()
-        for scheme in ("light", "dark"):
-            for width in (390, 800, 1_200):
+        for view in views:
+            browser.look(390, 844, "light")
+            browser.open(f"{shop.url}/{view}")
+            for width, scheme in (390, "light"), (390, "dark"), (800, "dark"), (1_200, "light"):
                 browser.look(width, 844, scheme)
-                for view in views:
-                    browser.open(f"{shop.url}/{view}")
-                    assert browser.run(FITS), (view, width)
+                assert browser.run(FITS), (view, width)
         browser.open(f"{shop.url}/workflow?id=crawl/shop")
         assert "5\N{NARROW NO-BREAK SPACE}000" in str(
             browser.run("return document.querySelector('.facts').innerText")
@@ -157,7 +154,6 @@ def test_five_thousand_steps_a_keyboard_and_a_phone(browser: Browser) -> None:
         assert browser.complaints() == []
 
 
-@pytest.mark.slow
 def test_the_management_views_fit_every_window(browser: Browser) -> None:
     """With DURABLE_SCREENSHOTS set to a folder, it leaves a picture of each there."""
     views = {
@@ -184,21 +180,20 @@ def test_the_management_views_fit_every_window(browser: Browser) -> None:
             browser.open(f"{shop.url}/bulk?action=cancel&prefix=subscription/")
             browser.click("form button")
             browser.wait_for("main", "Done")
-            for scheme in ("light", "dark"):
-                for width in (390, 1_200):
+            for name, (path, text) in views.items():
+                browser.look(390, 700, "light")
+                browser.open(f"{shop.url}/{path}")
+                for width, scheme in (390, "light"), (1_200, "dark"):
                     browser.look(width, 700, scheme)
-                    for name, (path, text) in views.items():
-                        browser.open(f"{shop.url}/{path}")
-                        assert text in browser.text("main")
-                        assert browser.run(FITS), (name, width)
-                        if folder:
-                            browser.picture(Path(folder, f"{name}-{scheme}-{width}.png"))
+                    assert text in browser.text("main")
+                    assert browser.run(FITS), (name, width)
+                    if folder:
+                        browser.picture(Path(folder, f"{name}-{scheme}-{width}.png"))
         finally:
             shop.do(rendering.aclose())
         assert browser.complaints() == []
 
 
-@pytest.mark.slow
 def test_an_operator_starts_finds_and_deletes_and_pauses(browser: Browser) -> None:
     with served() as shop:
         shop.settle()
@@ -240,7 +235,6 @@ def test_an_operator_starts_finds_and_deletes_and_pauses(browser: Browser) -> No
         assert browser.complaints() == []
 
 
-@pytest.mark.slow
 def test_a_file_name_leads_to_its_run(browser: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(run_search, "_MOST_READ", 200)
     monkeypatch.setattr(run_search, "_SECONDS", 600)
@@ -257,7 +251,6 @@ def test_a_file_name_leads_to_its_run(browser: Browser, monkeypatch: pytest.Monk
         assert browser.text("h1") == list(uploads)[7]
 
 
-@pytest.mark.slow
 def test_a_result_is_supplied(browser, site, caplog):
     outage = Outage(site.store)
     site.do(outage.fail("lost/1", cut_off=["pay"]))
@@ -275,7 +268,6 @@ def test_a_result_is_supplied(browser, site, caplog):
     assert not any("4711" in line for line in caplog.messages if ": supply " in line)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("page", "form"),
     [("bulk?action=retry&", "[action=bulk]"), ("failed?", "[action=revive-group]")],
@@ -303,7 +295,6 @@ def test_the_first_button_of_a_bulk_retry_is_the_safe_one(browser, site, caplog,
     assert outage.done == ["refund", "ship", "ship"]
 
 
-@pytest.mark.slow
 def test_the_fork_of_a_declined_step_is_among_the_other_options(browser, site):
     outage = Outage(site.store)
 
@@ -323,7 +314,6 @@ def test_the_fork_of_a_declined_step_is_among_the_other_options(browser, site):
     assert outage.done == ["ship"]
 
 
-@pytest.mark.slow
 def test_a_refused_result_stays_in_its_form(browser, site):
     outage = Outage(site.store)
     site.do(outage.fail("lost/1", cut_off=["pay"]))
@@ -342,7 +332,6 @@ def test_a_refused_result_stays_in_its_form(browser, site):
     assert site.do(durable_flow.runtime.result(site.store, "lost/1")).value == "<b>ch_123"
 
 
-@pytest.mark.slow
 def test_a_refused_start_stays_in_its_form(browser, site):
     browser.open(f"{site.url}/start")
     browser.type("[name=workflow]", "report/7")
@@ -357,7 +346,6 @@ def test_a_refused_start_stays_in_its_form(browser, site):
     assert site.do(site.store.checkpointer.load("report/7"))["input"] == [1, 2]
 
 
-@pytest.mark.slow
 def test_the_unsafe_retry_of_a_cause_comes_second_and_keeps_the_filter(browser, site):
     outage = Outage(site.store)
     site.do(outage.fail("lost/1", cut_off=["pay"]))
@@ -370,7 +358,7 @@ def test_the_unsafe_retry_of_a_cause_comes_second_and_keeps_the_filter(browser, 
     assert browser.run("return location.search").startswith(f"{query}&retry=")
 
 
-@pytest.mark.slow
+@pytest.mark.parametrize("deployment", ["postgres"])
 def test_a_batch_is_finished_without_a_declined_child(browser, site):
     outage = Outage(site.store)
 

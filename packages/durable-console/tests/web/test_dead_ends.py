@@ -66,6 +66,7 @@ def test_the_overview_leads_to_all_questions(browser, site):
     assert "subscription" not in browser.text(".workflows")
 
 
+@pytest.mark.parametrize("deployment", ["redis"])
 def test_a_fork_is_refused_until_its_id_can_run(browser, site):
     browser.open(f"{site.url}/workflow?id=invoice/1")
     browser.click("#row-step-sent summary")
@@ -96,6 +97,7 @@ def test_an_answer_is_offered_again_only_while_it_can_count(browser, site, said)
     assert browser.text("h1") == "contract/lena"
 
 
+@pytest.mark.parametrize("deployment", ["proxy"])
 def test_a_wrong_address_has_the_menu_and_its_style(browser, site):
     for address in "nowhere", "workflow/invoice/3", "a/b%2Fc", "cancel":
         browser.open(f"{site.url}/{address}")

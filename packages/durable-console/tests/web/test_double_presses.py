@@ -88,11 +88,12 @@ def test_each_form_ignores_a_second_press_and_takes_a_later_one(browser):
         shop.do(fill_every_page(shop.store))
         for page in EVERY_PAGE:
             browser.open(f"{shop.url}/{page}")
-            for action in sorted(set(browser.run(_ACTIONS)) - set(tried)):
+            for place, action in enumerate(sorted(set(browser.run(_ACTIONS)) - set(tried))):
+                if place:
+                    browser.open(f"{shop.url}/{page}")  # a page sends only one form
                 browser.point_at(0, 0)
                 press_three_times(browser, counter, f"[action={action}] button:enabled")
                 tried.append(action)
-                browser.open(f"{shop.url}/{page}")  # a page sends only one form
         browser.open(f"{shop.url}/start")
         press_three_times(browser, counter, "[name=workflow]", by_key=True)
     assert counter.posted == [action for action in (*tried, "start") for _ in range(2)]
@@ -118,6 +119,7 @@ def test_a_page_sends_nothing_more_while_the_server_is_slow(browser):
     assert counter.posted == ["trigger-schedule"]
 
 
+@pytest.mark.parametrize("deployment", ["proxy"])
 def test_a_double_click_pauses_a_queue_and_a_later_click_resumes_it(browser, site):
     site.do(start(site.store, "train/1", queue="gpu"))
     browser.open(f"{site.url}/queues")

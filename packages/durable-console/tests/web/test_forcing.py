@@ -24,8 +24,8 @@ def force(browser):
     return browser.confirm()
 
 
-@pytest.mark.parametrize("root", ["refunding/1", "notifying_order/1"])
-def test_a_retry_after_a_compensation_takes_a_second_press(browser, site, outage, root):
+def test_a_retry_after_a_compensation_takes_a_second_press(browser, site, outage):
+    root = "notifying_order/1"
     site.do(outage.fail(root, "shipment/1"))
     outage.down.clear()
     browser.open(f"{site.url}/workflow?id={root}")

@@ -105,6 +105,7 @@ def test_on_each_page_what_is_in_use_stays_with_its_item(browser, site):
     assert browser.complaints() == []
 
 
+@pytest.mark.parametrize("deployment", ["proxy"])
 def test_a_focused_retry_stays_with_its_cause_and_retries_what_it_counts(browser, site):
     site.settle()
     site.do(fail_letters(site.store, range(2)))
@@ -180,6 +181,7 @@ def test_the_list_gets_its_new_rows(browser, site):
     assert browser.run("return document.activeElement.value") == "half a wor"
 
 
+@pytest.mark.parametrize("deployment", ["proxy"])
 def test_a_deleted_workflow_and_a_stopped_console_say_so(browser, site):
     browser.open(f"{site.url}/workflow?id=refund/8841")
     site.do(delete(site.store, "refund/8841"))

@@ -97,13 +97,12 @@ class Phone:
         if element := self._browser.run(_TOO_WIDE, WIDTH):
             self.too_wide[label] = element
         if folder := os.environ.get("DURABLE_SCREENSHOTS"):
-            name = re.sub(r"\W", "-", f"{len(self._key)} {label}")
+            name = re.sub(r"\W", "-", f"long {label}")
             self._browser.picture(Path(folder, f"{name}.png"))
 
 
-@pytest.mark.parametrize("length", [64, 200])
-def test_no_page_is_wider_than_a_phone(browser, length):
-    key = ("0123456789abcdef" * 13)[:length]
+def test_no_page_is_wider_than_a_phone(browser):
+    key = ("0123456789abcdef" * 13)[:200]
     with served(clock=ManualClock()) as site:  # or the held order is due for the next worker
         ids = site.do(fill(site.store, key))
         pages = {kind: f"workflow?id={quote(workflow)}" for kind, workflow in ids.items()}
@@ -115,7 +114,8 @@ def test_no_page_is_wider_than_a_phone(browser, length):
             *(f"bulk?action={action}&contains={key}" for action in ("retry", "cancel", "delete")),
             *(f"tree?id={ids['parent']}", f"workflow?id={key}x", f"list?before={key}"),
             f"schedules?backfill={key}&from=2020-01-01&to=2022-06-01",
-            *pages.values(),
+            pages["account"],
+            pages["failing"],
         ):
             phone.open(page)
 

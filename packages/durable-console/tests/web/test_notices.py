@@ -9,6 +9,7 @@ from durable_flow.runtime import cancel, status
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(MISSING), reason=MISSING)]
 
 
+@pytest.mark.parametrize("deployment", ["proxy"])
 def test_a_deletion_is_reported_on_the_next_page_and_on_no_other(browser, site):
     workflow = "shipment/<b>größe; 7"
     site.do(Outage(site.store).fail(workflow))
@@ -21,6 +22,7 @@ def test_a_deletion_is_reported_on_the_next_page_and_on_no_other(browser, site):
     assert browser.text("#done") == ""
 
 
+@pytest.mark.parametrize("deployment", ["proxy"])
 def test_a_reload_of_a_confirmation_leads_back_and_changes_nothing(browser, site):
     browser.open(f"{site.url}/workflow?id=invoice/3")
     browser.load_by(lambda: browser.click("[action=delete] button"))
@@ -29,6 +31,7 @@ def test_a_reload_of_a_confirmation_leads_back_and_changes_nothing(browser, site
     assert site.do(status(site.store, "invoice/3")).state == "failed"
 
 
+@pytest.mark.parametrize("deployment", ["postgres"])
 def test_what_a_retry_has_left_out_is_named_only_while_it_is_failed(browser, site):
     outage = Outage(site.store)
     site.do(outage.fail("shipment/1"))

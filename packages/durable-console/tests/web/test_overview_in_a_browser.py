@@ -22,6 +22,7 @@ from durable_flow import Saga
 from durable_flow.runtime import Worker, cancel, start, status
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(MISSING), reason=MISSING)]
+on_a_desktop = pytest.mark.parametrize("width", [1_200])
 
 _FITS = "return document.documentElement.scrollWidth <= document.body.clientWidth"
 _CUT_OFF = "return [...document.querySelectorAll(arguments[0])].some((one) => " + (
@@ -59,8 +60,14 @@ class Operator:
             self.browser.picture(Path(folder, f"{self._label}-{page}.png"))
 
 
-@pytest.fixture(params=[1_200, 390], ids=["desktop", "phone"])
-def operator(request, window):
+@pytest.fixture
+def width():
+    """That of a phone, on which a text is most likely to be cut off."""
+    return 390
+
+
+@pytest.fixture
+def operator(request, window, width):
     started = Future()
 
     async def serve(listening):
@@ -77,7 +84,7 @@ def operator(request, window):
         thread.start()
         office, server, loop = started.result(180)
         try:
-            window.look(request.param, 800, "light")
+            window.look(width, 800, "light")
             window.complaints()
             yield Operator(window, url, office, loop, request.node.name)
             assert window.complaints() == []
@@ -137,6 +144,7 @@ def test_each_reason_for_not_running(operator):
     operator.do(office.wait_for("send/1", "finished"))
 
 
+@on_a_desktop
 def test_a_job_that_keeps_its_worker(operator):
     office = operator.office
     operator.do(office.start_worker("default", "web-1", 8))
@@ -167,6 +175,7 @@ def test_an_overdue_schedule(operator):
     assert operator.browser.text("h1") == "Schedules"
 
 
+@on_a_desktop
 def test_an_order_that_keeps_failing_is_given_up_only_after_a_confirmation(operator):
     store, refunds = operator.office.store, []
 

@@ -39,6 +39,7 @@ def check_on_a_phone(browser, name):
             browser.picture(Path(folder, f"{name}-{width}.png"))
 
 
+@pytest.mark.parametrize("deployment", ["redis"])
 def test_a_trigger_is_shown_until_its_run_begins(browser, site):
     site.do(schedule(site.store, "load", "@yearly", overlap="skip"))
     site.do(site.store.pause_queue("default"))
@@ -60,6 +61,7 @@ def test_a_trigger_is_shown_until_its_run_begins(browser, site):
     assert len(site.do(workflows(site.store, prefix="load/"))) == 1
 
 
+@pytest.mark.parametrize("deployment", ["postgres"])
 def test_a_backfill_counts_what_it_starts_and_a_stop_what_it_drops(browser, site):
     def backfill():
         browser.click(".entry summary")
@@ -94,6 +96,7 @@ def test_a_backfill_counts_what_it_starts_and_a_stop_what_it_drops(browser, site
     assert "nothing was stopped" in browser.text("main").lower()
 
 
+@pytest.mark.parametrize("deployment", ["redis"])
 def test_a_silent_worker_is_late_and_then_gone(browser, site, monkeypatch):
     work(site)  # whose poll is older than the heartbeat
     site.do(site.store.announce("web-2", 4, None, HOUR))
