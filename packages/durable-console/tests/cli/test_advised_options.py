@@ -16,6 +16,11 @@ from durable_core import GiveUp, Retry
 from durable_flow import entity
 from durable_flow.runtime import Run, Worker, start
 
+# The options are quoted in one way, for which one test has all names.
+some_awkward_names = pytest.mark.parametrize(
+    "name", [AWKWARD[kind] for kind in ("spaces", "line break", "dash")]
+)
+
 
 def after(text, words):
     """Returns the rest of the line that has these words."""
@@ -54,14 +59,14 @@ async def test_a_refusal_names_the_queue_of_the_workflow(cli):
     assert "retried 1" in await cli("retry", "order/1", *options)
 
 
-@each_awkward_name
+@some_awkward_names
 async def test_a_bulk_delete_names_the_queue_that_it_has_left_out(cli):
     delete = "delete", "--all", "--yes"
     options = pasted_options(after(await cli(*delete), "Pass --all-queues, or "))
     assert "deleted 1" in await cli(*delete, *options)
 
 
-@each_awkward_name
+@some_awkward_names
 async def test_a_page_names_the_queue_that_it_cannot_change(desk, name, monkeypatch):
     await start(desk.store, "order/1", queue=name)
     await Worker(desk.store.in_queue(name)).settle(broken)
@@ -81,7 +86,7 @@ async def test_a_page_names_the_queue_that_needs_a_worker(desk, queue, words):
     assert pasted_options(code_in(page, "--queue")) == words
 
 
-@each_awkward_name
+@some_awkward_names
 async def test_a_list_suggests_a_similar_name(desk, name):
     await start(desk.store, f"{name} order/1")
     suggestion = after(await desk.cli("list", "--name", "order"), "did you mean ")

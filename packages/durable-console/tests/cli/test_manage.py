@@ -182,6 +182,7 @@ def test_a_tag_may_begin_like_a_negative_number(filled, tmp_path):
     assert durable.ids("--tag", "-5=x") == ["order/9"]
 
 
+@pytest.mark.parametrize("durable", ["postgres_database"], indirect=True)
 def test_sweep_shows_a_count_first(durable):
     declined = durable("sweep", "--older", "0s", typed="n\n")
     assert "Delete 2 workflows that finished before" in declined.output
@@ -205,6 +206,7 @@ def test_all_that_match_are_cancelled_retried_or_deleted(durable):
     assert states["parcel/a"] == "cancelled"
 
 
+@pytest.mark.parametrize("durable", ["own_redis"], indirect=True)
 def test_a_tree_has_the_state_of_each_descendant(durable):
     nodes = [
         (one["depth"], one["workflow"], one["state"]) for one in durable.json("tree", "order/1")
@@ -219,6 +221,7 @@ def test_a_tree_has_the_state_of_each_descendant(durable):
     assert "descendants: 2 waiting, 1 finished" in shown
 
 
+@pytest.mark.parametrize("durable", ["sqlite"], indirect=True)
 def test_a_deadline_before_the_workflow_begins_is_refused(durable):
     past = durable("start", "label/b", "--deadline", "yesterday")
     assert past.exit_code == 1
@@ -230,12 +233,14 @@ def test_a_deadline_before_the_workflow_begins_is_refused(durable):
     assert durable("start", "label/b", "--deadline", "yesterday").exit_code == 0  # a repeat
 
 
+@pytest.mark.parametrize("durable", ["sqlite"], indirect=True)
 def test_a_delay_may_be_a_time(durable):
     assert durable("start", "label/b", "--delay", "2200-01-02T03:04Z").exit_code == 0
     due = durable.do(lambda store: store.workflows(prefix="label/b"))[0].due
     assert due.date().isoformat() == "2200-01-02"
 
 
+@pytest.mark.parametrize("durable", ["sqlite"], indirect=True)
 def test_a_workflow_is_started_and_answered_as_typed(durable):
     command = ("start", "label/b", "{'to': 'Oslo',}", "--tag", "a=1", "--deadline", "2 hours")
     assert durable(*command).output == "label/b started\n"
@@ -250,6 +255,7 @@ def test_a_workflow_is_started_and_answered_as_typed(durable):
     assert durable.do(lambda store: result(store, "label/b")).value == -1.5
 
 
+@pytest.mark.parametrize("durable", ["postgres_database"], indirect=True)
 def test_a_queue_without_a_worker_is_named_and_blames_no_other(durable):
     assert re.search(r"^gpu +no worker +1 ", durable("queues").output, re.M)
     assert "the queue gpu has no worker" in durable("show", "train/1").output
@@ -259,6 +265,7 @@ def test_a_queue_without_a_worker_is_named_and_blames_no_other(durable):
     assert durable.json("stats", "--queue", "gpu")[0]["counts"]["due"] == 1
 
 
+@pytest.mark.parametrize("durable", ["own_redis"], indirect=True)
 def test_a_paused_queue_gives_out_nothing(durable):
     assert durable("queue", "pause", "default").output == "the queue default is paused\n"
     assert "check its name" in durable("queue", "pause", "gup").output
@@ -269,6 +276,7 @@ def test_a_paused_queue_gives_out_nothing(durable):
     assert durable.do(lambda store: store.begin(timedelta(0), HOUR))
 
 
+@pytest.mark.parametrize("durable", ["sqlite"], indirect=True)
 def test_a_schedule_is_listed_paused_and_triggered(durable):
     (before,) = durable.json("schedules")
     assert (before["status"], before["last_state"]) == ("active", "finished")

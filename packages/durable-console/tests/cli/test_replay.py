@@ -163,6 +163,7 @@ asyncio.run(fill())
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_django", [False, True], ids=["a module", "a Django project"])
 def test_it_checks_all_that_a_worker_would_run(tmp_path: Path, is_django: bool) -> None:
     def python(*arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:

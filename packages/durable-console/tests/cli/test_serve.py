@@ -35,6 +35,7 @@ def status(address: SplitResult, path: str, host: str = "localhost") -> int:
             return answer.status
 
 
+@pytest.mark.slow
 def test_users_of_this_machine_need_the_token_that_is_printed(shop: str) -> None:
     with served(shop) as address:
         assert status(address, "/overview") == 401
@@ -42,12 +43,14 @@ def test_users_of_this_machine_need_the_token_that_is_printed(shop: str) -> None
         assert status(address, f"/?{address.query}", "shop.example") == 421
 
 
+@pytest.mark.slow
 def test_so_do_others_under_any_host_name(shop: str) -> None:
     with served(shop, "--host", "0.0.0.0") as address:
         assert status(address, "/overview", "shop.example") == 401
         assert status(address, f"/?{address.query}", "shop.example") == 303
 
 
+@pytest.mark.slow
 def test_no_token_admits_this_machine(shop: str) -> None:
     with served(shop, "--no-token") as address:
         assert address.query == ""

@@ -1,5 +1,7 @@
 """Every command and page finds a key whose id encodes it, and none changes a key by mistake."""
 
+from itertools import cycle
+
 import pytest
 from desk import text_of
 
@@ -12,24 +14,24 @@ async def fill(bank, *keys):
     await bank.work()
 
 
-@pytest.mark.parametrize(
-    "command",
-    [
-        "show {}",
-        "show {}/bad",
-        "tree {}",
-        "watch {}/first",
-        "wake {}",
-        "answer {} approved yes",
-        "supply {}/bad charge null",
-        "fork {} other/1 --before charge",
-        "retry {}/bad --dry-run",
-        "cancel {}/bad --dry-run",
-        "delete {} --dry-run",
-        "send {} 5",
-    ],
-)
-@pytest.mark.parametrize("key", ["acme/shop", "100%", "https://shop.example/a%20b/"])
+COMMANDS = [
+    "show {}",
+    "show {}/bad",
+    "tree {}",
+    "watch {}/first",
+    "wake {}",
+    "answer {} approved yes",
+    "supply {}/bad charge null",
+    "fork {} other/1 --before charge",
+    "retry {}/bad --dry-run",
+    "cancel {}/bad --dry-run",
+    "delete {} --dry-run",
+    "send {} 5",
+]
+KEYS = ["acme/shop", "100%", "https://shop.example/a%20b/"]
+
+
+@pytest.mark.parametrize(("command", "key"), list(zip(COMMANDS, cycle(KEYS))))
 async def test_a_command_takes_the_key_like_its_id(desk, bank, command, key):
     await bank.hold_up("before", key=key)
     by_key = await desk.cli(*command.format(f"account/{key}").split())

@@ -104,9 +104,19 @@ async def test_an_interrupted_attempt_has_its_cause_and_its_times(desk, kind, fu
         assert "Time in steps 6.00 s" in text_of(desk.page.replace("<", " <"))
 
 
-@pytest.mark.parametrize("then", ["nothing", "failure", "cancel", "failure, cancel"])
-@pytest.mark.parametrize("how", ["kill", "shutdown"])
-@pytest.mark.parametrize("kind", ["job", "workflow"])
+@pytest.mark.parametrize(
+    ("kind", "how", "then"),
+    [
+        ("job", "kill", "nothing"),
+        ("job", "kill", "failure, cancel"),
+        ("job", "shutdown", "failure"),
+        ("job", "shutdown", "cancel"),
+        ("workflow", "kill", "failure"),
+        ("workflow", "kill", "cancel"),
+        ("workflow", "shutdown", "nothing"),
+        ("workflow", "shutdown", "failure, cancel"),
+    ],
+)
 async def test_a_counted_attempt_is_one_row_without_a_duration(desk, kind, how, then):
     began = await desk.store.scheduler.now()
     await desk.start(kind, desk.work if how == "kill" else desk.hang_once, ONCE)

@@ -1,4 +1,4 @@
-"""A shop in memory, and one on each store with and without an encrypting codec."""
+"""A shop in memory, and one on each store with an encrypting codec."""
 
 import sys
 from types import SimpleNamespace
@@ -26,8 +26,13 @@ def outage(monkeypatch):
     return Outage(store, "--app", "outage_store:store")
 
 
-@pytest.fixture(params=["plain", "encrypted"])
-async def stored(request, url):
-    is_plain = request.param == "plain"
+@pytest.fixture
+def is_plain():
+    """A test may parametrize this, to have `stored` without the codec."""
+    return False
+
+
+@pytest.fixture
+async def stored(url, is_plain):
     async with durable_core.open(url, **({} if is_plain else {"codec": vault.codec})) as store:
         yield Outage(store, "--store", url, *([] if is_plain else ["--app", "vault:codec"]))

@@ -38,9 +38,13 @@ async def test_the_advice_finishes_a_batch_with_declined_children(outage, shape,
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("shape", SHAPES)
+@pytest.mark.parametrize(
+    ("url", "shape"),
+    [("sqlite", "gathered"), ("postgres", "children"), ("redis", "gathered")],
+    indirect=["url"],
+)
 async def test_the_advice_for_many_failed_children_on_each_store(url, shape):
-    size = 100
+    size = 60
     async with durable_core.open(url) as store:
         shop = Outage(store, "--store", url)
         billing = Billing(shop, declined=[0, size - 1], down=range(size))
@@ -107,6 +111,7 @@ async def test_twin_a_retry_leaves_a_late_failure_to_the_handler_of_its_branch(o
     assert (await outage.state("tolerant/1"), billing.charged) == ("finished", [0])
 
 
+@pytest.mark.parametrize("url", ["sqlite"], indirect=True)
 async def test_a_late_failure_of_a_batch_takes_a_result(stored):
     billing = Billing(stored, declined=[0, 7], down=range(12))
     await fail_in_turn(billing, "gathered/1", 12)

@@ -149,6 +149,9 @@ async def test_the_console_asks_too(outage, page, path, form, choice, left):
             await asyncio.sleep(0.01)
 
 
+@pytest.mark.parametrize(
+    "url", ["sqlite", pytest.param("postgres", marks=pytest.mark.slow)], indirect=True
+)
 async def test_a_failed_cleanup_is_recovered_before_the_family_is_deleted(stored):
     stored.down = {"refund"}
     await stored.fail("order/1", "payment/1")

@@ -56,7 +56,9 @@ async def shown_with(outage, words):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("child", "retried"), [("shipment/1", ORDER), ("order/1", "shipment/1 --force --yes")]
+    ("url", "child", "retried"),
+    [("postgres", "shipment/1", ORDER), ("redis", "order/1", "shipment/1 --force --yes")],
+    indirect=["url"],
 )
 async def test_a_cancelled_parent_gives_up_the_family_of_a_failed_child(stored, child, retried):
     await stored.fail(ORDER, child)

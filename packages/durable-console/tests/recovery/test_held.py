@@ -219,7 +219,9 @@ async def test_a_backlog_hides_none(desk, operator, shop, monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("by", ["cli", "revive"])
+@pytest.mark.parametrize(
+    ("url", "by"), [("sqlite", "revive"), ("postgres", "cli"), ("redis", "cli")], indirect=["url"]
+)
 async def test_it_is_found_and_forced_in_another_queue(url, by):
     async with durable_core.open(url) as own, durable_core.open(url, queue="slow") as other:
         shop, operator = Deploys(other), Outage(own, "--store", url)

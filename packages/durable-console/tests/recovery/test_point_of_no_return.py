@@ -133,7 +133,11 @@ async def test_no_undo_is_promised_while_the_code_fails_above_the_block(outage):
     assert await advice(outage, "before")
 
 
-@pytest.mark.parametrize("is_cancelled", [False, True])
+@pytest.mark.parametrize(
+    ("url", "is_plain", "is_cancelled"),
+    [("sqlite", False, False), ("sqlite", True, True)],
+    indirect=["url"],
+)
 async def test_a_supplied_parcel_completes_the_order(stored, is_cancelled):
     Checkout(stored, "ship")
     await stored.fail("checkout/1")

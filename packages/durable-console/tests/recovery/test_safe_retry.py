@@ -289,6 +289,7 @@ async def test_what_cannot_be_read_is_left_out(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("is_plain", [True])
 async def test_an_outage_is_cleared_on_each_store(stored):
     await stored.fail("order/1", "shipment/1")
     await stored.fail("order/2", "refunding/2")

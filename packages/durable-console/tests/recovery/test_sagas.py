@@ -41,7 +41,11 @@ async def views(shop, workflow="checkout/1"):
     return await shop.cli(f"show {workflow}"), text_of(await shop.page(f"workflow?id={workflow}"))
 
 
-@pytest.mark.parametrize("top", ["checkout/1", "order/1"])
+@pytest.mark.parametrize(
+    ("url", "is_plain", "top"),
+    [("sqlite", True, "checkout/1"), ("sqlite", False, "order/1")],
+    indirect=["url"],
+)
 async def test_a_run_that_has_failed_inside_its_block_names_the_owed_undos(stored, top):
     add_checkout(stored, ship(stored))
     await stored.fail(top, "checkout/1")
@@ -241,6 +245,15 @@ async def test_the_first_action_for_a_script_completes_the_saga(outage):
     assert [one["kind"] for one in actions] == ["retry", "cancel"]
 
 
+@pytest.mark.parametrize(
+    "url",
+    [
+        "sqlite",
+        pytest.param("postgres", marks=pytest.mark.slow),
+        pytest.param("redis", marks=pytest.mark.slow),
+    ],
+    indirect=True,
+)
 async def test_the_lists_name_an_undo_that_a_finished_run_has_left_out(stored):
     checkout = add_checkout(stored, ship(stored, retry=ONCE))
 

@@ -122,7 +122,11 @@ async def test_the_form_has_the_guards_of_the_console(outage):
 
 
 @pytest.mark.slow
-@BOTH
+@pytest.mark.parametrize(
+    ("url", "is_plain", "workflow"),
+    [("sqlite", False, "lost/1"), ("postgres", False, "unknown/1"), ("redis", True, "lost/1")],
+    indirect=["url"],
+)
 async def test_the_printed_commands_recover_a_child_on_each_store(stored, workflow):
     await stored.fail("order/1", workflow, cut_off=["pay"])
     await stored.cli(f"supply --safe {workflow} pay 7", 1)

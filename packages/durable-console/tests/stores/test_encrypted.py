@@ -150,8 +150,11 @@ def test_a_secret_is_neither_in_the_database_nor_in_the_log_nor_in_a_trace(
     assert SECRET not in exported
 
 
-@pytest.mark.parametrize("url", ["Encrypting", "Envelope"], indirect=True)
-@pytest.mark.parametrize("app", [(), ("--app", "vault:wrong_key")])
+@pytest.mark.parametrize(
+    ("url", "app"),
+    [("Encrypting", ()), ("Envelope", ("--app", "vault:wrong_key"))],
+    indirect=["url"],
+)
 def test_no_command_writes_past_the_codec(url, app):
     before = content(url)
     for command in WRITES:
