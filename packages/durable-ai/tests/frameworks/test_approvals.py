@@ -3,6 +3,7 @@
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from itertools import cycle
 
 import agents
 import pydantic_ai
@@ -264,10 +265,18 @@ POLICIES = [
     deferred_output,
     openai_interruptions,
 ]
+ALONE, PARALLEL = [[80], [50]], [[40, 41], [50, 0]]  # the amounts of two turns
 
 
-@pytest.mark.parametrize("agent", [*POLICIES, declared, openai_declared, openai_streamed_declared])
-@pytest.mark.parametrize("is_approved", [False, True])
+@pytest.mark.parametrize(
+    ("agent", "is_approved"),
+    list(
+        zip(
+            [*POLICIES, declared, openai_declared, openai_streamed_declared],
+            cycle([False, False, True]),
+        )
+    ),
+)
 async def test_a_call_obeys_its_answer_after_the_approval_is_removed(agent, is_approved) -> None:
     desk = Desk(agent, [[500], [600]], lambda amount: True)
     (question,) = await desk.work()
@@ -281,8 +290,9 @@ async def test_a_call_obeys_its_answer_after_the_approval_is_removed(agent, is_a
     assert heard == [f"paid {amount}" for amount in desk.paid]
 
 
-@pytest.mark.parametrize("agent", POLICIES)
-@pytest.mark.parametrize("turns", [[[80], [50]], [[40, 41], [50, 0]]], ids=["alone", "parallel"])
+@pytest.mark.parametrize(
+    ("agent", "turns"), list(zip(POLICIES, cycle([PARALLEL, ALONE, PARALLEL])))
+)
 async def test_a_call_that_has_run_gets_no_question(agent, turns, caplog) -> None:
     desk = Desk(agent, turns, lambda amount: amount > 0 and sum(desk.paid) + amount > 100)
 

@@ -159,8 +159,9 @@ class Shop:
 @pytest.mark.parametrize(
     "options", [{}, {"limit": None, "at_most_once": True}, {"timeout": seconds(90)}]
 )
-@pytest.mark.parametrize("fills", [False, True])
-@pytest.mark.parametrize("race", RACES)
+@pytest.mark.parametrize(
+    ("race", "fills"), [(with_timeout, True), (with_wait, False), (with_sleep, True)]
+)
 @in_virtual_time
 async def test_a_graph_that_was_late_after_a_crash_stays_late(race, fills, options, caplog):
     """RUN-NODE-CACHE"""

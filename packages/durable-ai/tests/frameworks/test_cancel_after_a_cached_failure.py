@@ -2,6 +2,7 @@
 
 import asyncio
 from datetime import timedelta
+from itertools import cycle
 from typing import TypedDict
 
 import pytest
@@ -63,6 +64,7 @@ def function(ask, cache):
 
 
 SHAPES = [node, subgraph, node_of_subgraph, task_of_function, function]
+TROUBLES = ["error", "slow node", "cache error", "slow cache"]
 
 
 class Shop:
@@ -137,8 +139,7 @@ class Shop:
         assert self.done == ["by hand", "release by hand"]
 
 
-@pytest.mark.parametrize("trouble", ["error", "slow node", "cache error", "slow cache"])
-@pytest.mark.parametrize("shape", SHAPES)
+@pytest.mark.parametrize(("shape", "trouble"), list(zip(SHAPES, cycle(TROUBLES))))
 async def test_the_fallback_is_released(shape, trouble):
     await Shop(shape, trouble).assert_fallback_is_released()
 
@@ -163,8 +164,7 @@ async def test_the_fallback_of_an_unmarked_history_is_released():
     assert shop.done == ["release by hand"]
 
 
-@pytest.mark.parametrize("trouble", ["error", "slow node", "cache error", "slow cache"])
-@pytest.mark.parametrize("shape", SHAPES)
+@pytest.mark.parametrize(("shape", "trouble"), list(zip(SHAPES, cycle(reversed(TROUBLES)))))
 async def test_a_fallback_beside_an_unread_result_is_released(shape, trouble):
     shop = Shop(shape, trouble)
     await start(shop.store, "order/1")

@@ -439,7 +439,15 @@ async def test_what_would_go_wrong_later_is_refused(make: Callable[[Any], Any], 
 async def test_two_runs_of_a_graph_have_two_names(monkeypatch) -> None:
     """At once, too. That needs inline callbacks, as the reference says: Sentry adds a handler."""
     monkeypatch.setattr(BaseCallbackHandler, "run_inline", True)
-    graph = jokes().compile(name="jokes").with_config(callbacks=[BaseCallbackHandler()])
+
+    async def joke(state: Jokes) -> Jokes:
+        return {"jokes": ["joke about cats"]}
+
+    def pick(state: Jokes) -> Jokes:
+        return {"best": interrupt(state["jokes"])}
+
+    builder = StateGraph(Jokes).add_sequence([joke, pick]).add_edge(START, "joke")
+    graph = builder.compile(name="jokes").with_config(callbacks=[BaseCallbackHandler()])
 
     async def body(run: Run) -> list[object]:
         async with asyncio.TaskGroup() as group:
@@ -448,11 +456,7 @@ async def test_two_runs_of_a_graph_have_two_names(monkeypatch) -> None:
             ]
         return [one.result()["best"] for one in runs]
 
-    answers = {
-        f"{name}/3/pick{ask}": value
-        for name in "ab"
-        for ask, value in (("/answer", name), (".2/answer", True))
-    }
+    answers = {f"{name}/2/pick/answer": name for name in "ab"}
     assert (await crash_everywhere(body, answers)).value == ["a", "b"]
 
     store = MemoryDurable()

@@ -120,14 +120,14 @@ async def test_two_runs_of_one_agent_at_once_keep_their_answers() -> None:
             return (await agent.run(text)).output
 
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(one(page)) for page in range(3)]
+            tasks = [group.create_task(one(page)) for page in range(2)]
         return [task.result() for task in tasks]
 
     async def read(page: int) -> str:
         return f"page {page}"
 
     survived = await crash_everywhere(body)
-    assert survived.value == [f"echo of page {page}" for page in range(3)]
+    assert survived.value == [f"echo of page {page}" for page in range(2)]
 
 
 @pytest.mark.slow

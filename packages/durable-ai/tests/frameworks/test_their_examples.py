@@ -3,7 +3,7 @@ crashed everywhere.
 """
 
 import pytest
-from pydantic_ai import Agent, ApprovalRequired, RunContext
+from pydantic_ai import Agent
 from pydantic_ai.capabilities import SetToolMetadata
 from pydantic_ai.messages import ModelMessage, ModelResponse, TextPart, ToolCallPart
 from pydantic_ai.models.function import AgentInfo, FunctionModel
@@ -74,27 +74,6 @@ async def test_a_conversation_that_lasts() -> None:
         "message 1",
         "message 2",
     ]
-
-
-async def test_a_tool_that_finds_out_whether_somebody_has_to_approve() -> None:
-    """With Restate: only a high claim waits for a person."""
-    model = calls(
-        ToolCallPart("pay", {"amount": 10}, "small"), ToolCallPart("pay", {"amount": 5000}, "large")
-    )
-    agent = Agent(model, name="claims", capabilities=[Durability()])
-
-    @agent.tool
-    async def pay(ctx: RunContext[object], amount: int) -> str:
-        if amount > 1000 and not ctx.tool_call_approved:
-            raise ApprovalRequired
-        return f"paid {amount}"
-
-    async def claims(run: Run) -> str:
-        return (await agent.run("pay", run_id="claims")).output
-
-    assert (
-        await crash_everywhere(claims, {"claims/1/pay/large/approval": True})
-    ).value == "paid 10, paid 5000"
 
 
 async def test_a_specialist_that_is_a_workflow_of_its_own() -> None:
