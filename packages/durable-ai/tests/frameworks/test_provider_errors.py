@@ -108,6 +108,31 @@ async def test_the_body_catches_the_error_of_the_provider_by_its_type(provider) 
     assert (await after_one_pass(catch))[0] == "finished"
 
 
+async def test_a_caught_error_of_the_provider_is_replayed_after_a_step(provider) -> None:
+    provider.answers = [(503, {}, {}), (200, {}, {})]
+    caught, handed_over = [], []
+
+    async def hand_over() -> None:
+        handed_over.append("job/1")
+
+    async def body(run: Run) -> str:
+        try:
+            return await with_pydantic(provider.client)
+        except pydantic_ai.ModelHTTPError as error:
+            caught.append(error.status_code)
+            await run.step("hand over", hand_over)
+            return await run.awaiting("reply", str)
+
+    async with MemoryDurable() as store:
+        await start(store, "job/1")
+        await Worker(store).settle({"job": body})
+        await answer(store, "job/1", "reply", "from a person")
+        await Worker(store).settle({"job": body})
+        assert await result(store, "job/1") == Finished("from a person")
+    assert (caught, handed_over) == ([503, 503], ["job/1"])
+    assert provider.answers == [(200, {}, {})], "the model was asked once"
+
+
 @pytest.mark.parametrize(("second", "state"), [(400, "failed"), (503, "retrying")])
 async def test_a_fallback_is_retried_unless_all_its_models_refused(provider, second, state) -> None:
     provider.answers = [(400, {}, {}), (second, {}, {})]

@@ -88,12 +88,7 @@ class _Writer:
         self._parts = 0
 
     def exception(self, error: BaseException, depth: int) -> dict[str, object]:
-        classes = [kind for kind in type(error).__mro__ if issubclass(kind, Exception)]
-        form: dict[str, object] = {
-            # Leave out the base class `Exception`, unless it is the only class.
-            "classes": [_path_of(kind) for kind in classes[:-1] or classes],
-            "text": message_of(error),
-        }
+        form: dict[str, object] = {"classes": _paths_of(type(error)), "text": message_of(error)}
         if is_exception_group(error):
             members = [self.exception(member, depth) for member in error.exceptions]
             return form | {"text": storable(error.message), "members": members}
@@ -164,6 +159,12 @@ def _path_of(kind: type) -> str:
     return f"{kind.__module__}:{kind.__qualname__}"
 
 
+def _paths_of(kind: type) -> list[str]:
+    """Returns the paths of a class and its bases, without `Exception` unless that is the class."""
+    classes = [base for base in kind.__mro__ if issubclass(base, Exception)]
+    return [_path_of(base) for base in classes[:-1] or classes]
+
+
 def _has_parser(kind: type) -> bool:
     return not _PARSED.isdisjoint(map(_path_of, kind.__mro__)) or dataclasses.is_dataclass(kind)
 
@@ -188,6 +189,8 @@ def rebuild(workflow: str, key: str, form: object) -> Exception:
     for path in paths:
         kind = _find_exception(path)
         if kind is not None:
+            if paths.count(path) > 1:
+                kind = _find_namesake(kind, paths)
             # A class of an extension module may refuse to be built. Try its base class then.
             with suppress(Exception):
                 return _Reader(workflow, key).exception(kind, name, fields)
@@ -304,3 +307,19 @@ def _find_exception(path: str) -> type[Exception] | None:
     in_module = [kind for kind in same_name if kind.__module__ == module]
     in_script = [kind for kind in same_name if "__main__" in (module, kind.__module__)]
     return next(reversed(in_module or in_script), None)
+
+
+def _find_namesake(base: type[Exception], paths: list[str]) -> type[Exception]:
+    """Returns the subclass that has the name of `base` and only recorded bases, or else `base`.
+
+        class _HTTPUnavailable(HTTPError, Unavailable):
+            __qualname__ = "Unavailable"
+
+    Pydantic AI names its errors so. The name alone leads to the base, with which a replay would
+    miss `except HTTPError`. Test: `test_a_class_with_the_name_of_its_base_keeps_its_other_bases`.
+    """
+    subclasses: list[type[Exception]] = type.__subclasses__(base)
+    for kind in subclasses:
+        if _path_of(kind) == _path_of(base) and set(_paths_of(kind)) <= set(paths):
+            return kind
+    return base
