@@ -1,7 +1,5 @@
 """What the tests of the engine share."""
 
-import functools
-import importlib.metadata
 import math
 from collections.abc import AsyncGenerator
 from datetime import timedelta
@@ -13,19 +11,11 @@ from tuning import tune  # noqa: F401 - a fixture
 from durable_flow.runtime import WorkflowCache
 from probe import Probe, probing
 
-_cached_version = functools.cache(importlib.metadata.version)
-
 
 @pytest.fixture(autouse=True)
 def _steady_passes(tune) -> None:  # noqa: F811
     """Keeps the speed of the machine from deciding when a pass yields to other tasks."""
     tune(time_slice=math.inf)
-
-
-@pytest.fixture(autouse=True)
-def _version_is_read_once(monkeypatch) -> None:
-    """Each worker reads it from disk for its name, and a test may make hundreds of workers."""
-    monkeypatch.setattr(importlib.metadata, "version", _cached_version)
 
 
 @pytest.fixture

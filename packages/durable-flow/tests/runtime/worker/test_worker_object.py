@@ -14,6 +14,7 @@ from durable_conformance.memory import MemoryDurable
 from durable_core.errors import Misconfigured
 from durable_flow.runtime import Worker, start
 from durable_flow.runtime.worker._failures.failure_log import FailureLog
+from durable_flow.runtime.worker._loop import startup
 from durable_flow.runtime.worker.supervision import is_interrupted_by_stop
 
 
@@ -45,7 +46,8 @@ async def test_its_repr_shows_its_state():
     ]
 
 
-def test_its_name_has_no_version_if_the_package_is_not_installed():
+def test_its_name_has_no_version_if_the_package_is_not_installed(monkeypatch):
+    monkeypatch.setattr(startup, "_version_suffix", startup._version_suffix.__wrapped__)  # uncached
     missing = importlib.metadata.PackageNotFoundError
     with mock.patch("importlib.metadata.version", side_effect=missing):
         assert Worker(MemoryDurable()).name.endswith(f":{os.getpid()}")

@@ -13,6 +13,7 @@ import socket
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
+from functools import cache
 from time import monotonic
 
 from durable_core.contract import Catalog, Durable, Listed, TakenCatalog, offers
@@ -29,14 +30,18 @@ _checked_processes: set[int] = set()
 
 def default_worker_name(place: str = "") -> str:
     """Returns `host:pid@version`, with `place` instead of the process id if it is given."""
+    return f"{socket.gethostname()}:{place or os.getpid()}{_version_suffix()}"
+
+
+@cache
+def _version_suffix() -> str:
     # Imported here, because it takes longer to import than the rest of this module.
     from importlib.metadata import PackageNotFoundError, version
 
-    process = f"{socket.gethostname()}:{place or os.getpid()}"
     try:
-        return f"{process}@{version('durable-core')}"
+        return f"@{version('durable-core')}"
     except PackageNotFoundError:  # the package runs from a folder, without being installed
-        return process
+        return ""
 
 
 async def check_at_startup[E](
