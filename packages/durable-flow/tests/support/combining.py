@@ -1,16 +1,29 @@
-"""Combines `parametrize` marks into fewer cases than their product, and always into the same."""
+"""Joins marks of `parametrize` into fewer cases than their product, and always into the same."""
 
 from dataclasses import dataclass
-from itertools import combinations, cycle, islice, product
+from itertools import combinations, product
 
 import pytest
 
+POLICIES = pytest.mark.parametrize("policy", ["replayed", "cached"], indirect=True)
+"""The values of the runtime's fixture `policy`."""
+
 
 def in_turn(*marks):
-    """Has each value at least once: the shorter lists repeat beside the longest."""
-    axes = [_choices_of(mark) for mark in marks]
-    longest = max(map(len, axes))
-    return _parametrize(list(islice(zip(*map(cycle, axes), strict=True), longest)))
+    """Has each value at least once, in as many cases as the longest mark has.
+
+    The shorter marks repeat. Each shifts by another amount when it does, so that two of the same
+    length do not stay in step.
+    """
+    columns = [_choices_of(mark) for mark in marks]
+    cases = [[] for _ in max(columns, key=len)]
+    shift = 0
+    for column in columns:
+        for number, case in enumerate(cases):
+            rounds, place = divmod(number, len(column))
+            case.append(column[(place + shift * rounds) % len(column)])
+        shift += len(column) < len(cases)
+    return _parametrize(marks, cases)
 
 
 def in_pairs(*marks):
@@ -22,41 +35,57 @@ def in_pairs(*marks):
         best = max(pairs_of, key=lambda case: len(pairs_of[case] & missing))
         cases.append(best)
         missing -= pairs_of[best]
-    return _parametrize(cases)
+    return _parametrize(marks, cases)
 
 
 @dataclass(eq=False)
 class _Choice:
     """One entry of a mark's list."""
 
-    arguments: dict[str, object]
+    values: tuple
+    marks: tuple
     id: str
 
 
+def _names_of(mark):
+    names = mark.args[0]
+    return [names] if isinstance(names, str) else names
+
+
 def _choices_of(mark):
-    assert mark.kwargs.keys() <= {"ids"}, "only `ids` is kept"
-    names, rows = mark.args
-    if isinstance(names, str):
-        names, rows = [names], [[value] for value in rows]
-    entries = [dict(zip(names, row, strict=True)) for row in rows]
-    ids = mark.kwargs.get("ids") or [_id_of(entry, number) for number, entry in enumerate(entries)]
+    choices = []
+    for number, entry in enumerate(mark.args[1]):
+        if not isinstance(entry, type(pytest.param())):
+            entry = pytest.param(entry) if len(_names_of(mark)) == 1 else pytest.param(*entry)
+        label = entry.id or _id_of(mark, entry.values, number)
+        choices.append(_Choice(entry.values, entry.marks, label))
+    return choices
+
+
+def _id_of(mark, values, number):
+    """Names the `number`-th entry of a mark as pytest does."""
+    ids = mark.kwargs.get("ids")
     if callable(ids):
-        ids = ["-".join(map(ids, row)) for row in rows]
-    return [_Choice(entry, str(label)) for entry, label in zip(entries, ids, strict=True)]
-
-
-def _id_of(arguments, number):
-    """Names the values as pytest does."""
+        return "-".join(map(ids, values))
+    if ids:
+        return str(list(ids)[number])
     return "-".join(
         str(value)
         if isinstance(value, str | int | float | None)
         else getattr(value, "__name__", f"{name}{number}")
-        for name, value in arguments.items()
+        for name, value in zip(_names_of(mark), values, strict=True)
     )
 
 
-def _parametrize(cases):
-    names = [name for choice in cases[0] for name in choice.arguments]
-    rows = [[value for choice in case for value in choice.arguments.values()] for case in cases]
-    ids = ["-".join(choice.id for choice in case) for case in cases]
-    return pytest.mark.parametrize(names, rows, ids=ids)
+def _parametrize(marks, cases):
+    names = [name for mark in marks for name in _names_of(mark)]
+    indirect = [name for mark in marks if mark.kwargs.get("indirect") for name in _names_of(mark)]
+    rows = [
+        pytest.param(
+            *(value for choice in case for value in choice.values),
+            marks=[mark for choice in case for mark in choice.marks],
+            id="-".join(choice.id for choice in case),
+        )
+        for case in cases
+    ]
+    return pytest.mark.parametrize(names, rows, indirect=indirect)

@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER
-from pairing import POLICIES, paired
 from shipments import SHIPMENT, Shipments
 
 from durable_core import Failed, Finished, keys
@@ -112,7 +112,7 @@ async def test_a_parent_that_was_cancelled_meanwhile_starts_nothing(shop):
     assert not await shop.has_child()
 
 
-@paired(pytest.mark.parametrize("when", ["before", "after"]), POLICIES)
+@in_turn(pytest.mark.parametrize("when", ["before", "after"]), POLICIES)
 async def test_a_request_outlasts_a_crash_at_the_start(shop, when):
     await shop.lose_start()
     await shop.request_start()

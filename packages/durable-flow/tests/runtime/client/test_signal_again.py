@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import date
 
 import pytest
-from pairing import paired
+from combining import in_turn
 from timed_world import (
     CACHES,
     W,
@@ -44,7 +44,7 @@ async def escalating(run):
     return [first, await run.awaiting("ok", bool)]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("cache", CACHES),
     pytest.mark.parametrize("once", [None, "event"]),
     pytest.mark.parametrize(("moment", "number"), [(5, 0), (12, 1), (20, 1), (27, 2), (35, 2)]),
@@ -188,7 +188,7 @@ async def test_a_later_wait_has_a_name_of_its_own_and_can_be_cancelled(monkeypat
         assert await world.result() == Finished("withdrawn")
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("cache", CACHES),
     pytest.mark.parametrize("mishap", ["none", "failure", "race", "timeout"]),
 )
@@ -226,7 +226,7 @@ async def expense(run):
     return Again(number + 1) if number < 2 else "gave up"
 
 
-@paired(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("once", [None, "event"]))
+@in_turn(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("once", [None, "event"]))
 @in_virtual_time
 async def test_again_warns_of_the_late_signal_that_it_discards(monkeypatch, caplog, once, cache):
     """RUN-SIGNAL-LATE: once, with the line and a remedy that works."""

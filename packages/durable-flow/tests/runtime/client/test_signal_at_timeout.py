@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER, Orders
-from pairing import POLICIES, paired
 
 from durable_core import Finished
 from durable_flow.runtime import Again, signal, start
@@ -64,7 +64,7 @@ async def test_its_sender_learns_that_it_has_lost_beside_another_wait(shop, monk
     assert outcome == (Finished(False), (False, False))
 
 
-@paired(pytest.mark.parametrize("order", [alone, beside_a_sleep]), POLICIES)
+@in_turn(pytest.mark.parametrize("order", [alone, beside_a_sleep]), POLICIES)
 async def test_twin_a_late_signal_counts_while_no_worker_runs(shop, order):
     """RUN-SIGNAL-DEFAULT"""
     await start(shop.store, ORDER)

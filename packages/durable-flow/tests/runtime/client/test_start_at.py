@@ -4,7 +4,7 @@ from datetime import date, datetime, timedelta, timezone
 from zoneinfo import ZoneInfo
 
 import pytest
-from pairing import paired
+from combining import in_turn
 from shop import HOUR, SECOND, Shop
 
 from durable_conformance.testing import ManualClock, MemoryDurable
@@ -72,7 +72,7 @@ def test_the_record_of_a_duration_has_no_moment():
     assert describe_start("w", None, {"delay": timedelta(seconds=5)}).note == {"delay": 5.0}
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("call", STARTS),
     pytest.mark.parametrize(
         ("delay", "said"),

@@ -6,7 +6,7 @@ from enum import StrEnum
 from uuid import UUID
 
 import pytest
-from pairing import paired
+from combining import in_turn
 from shop import HOUR, SECOND, Shop, Without
 
 from durable_conformance.testing import crash_everywhere, replay
@@ -63,7 +63,7 @@ async def loops(run):
     return Again(None)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("work", [sleeps, waits, retries, loops]),
     pytest.mark.parametrize("is_instant", [False, True]),
 )

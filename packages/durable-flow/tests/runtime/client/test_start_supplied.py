@@ -5,7 +5,7 @@ from datetime import timedelta
 from unittest import mock
 
 import pytest
-from pairing import paired
+from combining import in_turn
 
 from durable_conformance.memory import MemoryDurable
 from durable_core.contract import Recorded
@@ -30,7 +30,7 @@ class Batching(Proxy):
         raise AssertionError("a start goes to start_many")
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("kind", [MemoryDurable, Proxy, Batching]),
     pytest.mark.parametrize("item", ["book", None]),
 )

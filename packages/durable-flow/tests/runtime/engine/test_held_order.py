@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
+from combining import in_turn
 from orders import HOUR, ORDER, Orders
-from pairing import paired
 
 from durable_core import Finished
 from durable_flow import Limit
@@ -27,7 +27,7 @@ DROPS = {
 }
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("change", ["an added step", "a step becomes a child"]),
     pytest.mark.parametrize("has_rival", [False, True]),
     pytest.mark.parametrize("latency", [0, 0.03], ids=["while held", "while the store is read"]),

@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER, Orders
-from pairing import POLICIES, paired
 
 from durable_core import Cancelled, Fenced, Finished, NotEncodable, Retry, StepFailed
 from durable_flow import workflow
@@ -86,7 +86,7 @@ def shop(policy):
 OLD = ("step charge", "step ship", "tell shipped", "await delivered")
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize(
         "added",
         [
@@ -120,14 +120,14 @@ async def test_an_added_tell_of_a_plain_workflow_does_not_replace_a_newer_state(
     assert await shop.stream() == ["shipped"]
 
 
-@paired(pytest.mark.parametrize("outages", [0, 1]), POLICIES)
+@in_turn(pytest.mark.parametrize("outages", [0, 1]), POLICIES)
 async def test_an_added_tell_does_not_replace_what_a_later_step_has_published(shop, outages):
     await shop.run(shop.program("report ship", "await delivered"), ship=outages)
     await shop.deploy(shop.program("tell placed", "report ship", "await delivered"))
     assert await shop.stream() == ["ship"]
 
 
-@paired(pytest.mark.parametrize("verb", ["step", "retry"]), POLICIES)
+@in_turn(pytest.mark.parametrize("verb", ["step", "retry"]), POLICIES)
 async def test_an_added_step_that_fails_between_them_changes_nothing(shop, verb):
     await shop.run(shop.program(*OLD))
     new = shop.program("tell placed", f"{verb} audit", "tell paid", *OLD)
@@ -136,7 +136,7 @@ async def test_an_added_step_that_fails_between_them_changes_nothing(shop, verb)
 
 
 @pytest.mark.parametrize("other", [["step bill", "step mail"], ["sleep due", "step mail"]])
-@paired(pytest.mark.parametrize("is_first", [True, False]), POLICIES)
+@in_turn(pytest.mark.parametrize("is_first", [True, False]), POLICIES)
 async def test_a_tell_that_is_added_to_a_branch_does_not_replace_its_state(shop, other, is_first):
     def version(*lines):
         async def order(run: Run) -> None:
@@ -171,7 +171,7 @@ async def test_an_added_tell_that_is_the_newest_state_is_published(shop):
     assert await shop.stream() == ["placed", "paid", "packed"]
 
 
-@paired(pytest.mark.parametrize("method", ["publish", "record"]), POLICIES)
+@in_turn(pytest.mark.parametrize("method", ["publish", "record"]), POLICIES)
 async def test_a_tell_that_a_crash_has_interrupted_is_published(shop, method):
     order = shop.program("tell placed", *OLD)
     shop.crash_at(method, "state: shipped")
@@ -206,7 +206,7 @@ async def test_a_branch_publishes_a_tell_that_a_crash_has_interrupted(shop, late
     assert set(await shop.stream()) == {"a", "a2", "b", "b2"}
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("then", [[], ["await paid"], ["sleep trial", "tell done"]]), POLICIES
 )
 async def test_a_removed_tell_does_not_hide_the_later_ones(shop, then):
@@ -244,7 +244,7 @@ async def test_each_iteration_publishes_its_states(shop):
     assert await shop.stream() == ["due", "done"] * 2
 
 
-@paired(pytest.mark.parametrize("is_cancelled", [True, False]), POLICIES)
+@in_turn(pytest.mark.parametrize("is_cancelled", [True, False]), POLICIES)
 async def test_a_handler_that_leaves_the_history_publishes_its_state(shop, is_cancelled):
     async def order(run: Run) -> None:
         try:

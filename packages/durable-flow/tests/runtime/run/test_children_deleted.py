@@ -4,7 +4,7 @@ import asyncio
 from datetime import timedelta
 
 import pytest
-from pairing import POLICIES, paired
+from combining import POLICIES, in_turn
 from shop import Shop
 
 from durable_core import Cancelled, Finished, GiveUp, StepFailed
@@ -141,7 +141,7 @@ async def test_a_parent_whose_deletion_was_interrupted_says_so_and_can_be_cancel
 
 
 @pytest.mark.parametrize("returns", [False, True])
-@paired(pytest.mark.parametrize("is_at_once", [False, True]), POLICIES)
+@in_turn(pytest.mark.parametrize("is_at_once", [False, True]), POLICIES)
 async def test_a_parent_that_is_started_again_gets_new_children(is_at_once, returns, policy):
     """RUN-CHILD-DELETED: also if the old ones have yet to clean up."""
     shop = Shipping(returns=returns)

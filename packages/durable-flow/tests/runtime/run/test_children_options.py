@@ -5,8 +5,8 @@ from datetime import datetime, timedelta
 from itertools import count
 
 import pytest
+from combining import in_turn
 from killing import World
-from pairing import paired
 from shop import HOUR, SECOND, Shop, Without
 
 from durable_core import Cancelled, Finished, GiveUp, StepFailed, keys
@@ -189,7 +189,7 @@ async def test_only_a_timeout_ends_the_wait_for_a_queue_without_workers():
     assert await depot.pass_by(HOUR) == Finished("timed out")
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize(("call", "minutes"), [(ship, 1), (ship_all, [1] * GROUPED)]),
     pytest.mark.parametrize(
         ("options", "message"),

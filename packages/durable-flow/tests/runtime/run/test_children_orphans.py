@@ -4,7 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
-from pairing import paired
+from combining import in_turn
 from shop import HOUR, Shop, Without
 
 from durable_conformance.memory import MemoryDurable
@@ -110,7 +110,7 @@ def crashing(write, real):
     return call
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("ending", ["return", "again", "cancel", "delete"]),
     pytest.mark.parametrize("write", ["parent:", "input", "child:ship"]),
 )
@@ -161,7 +161,7 @@ async def test_a_child_that_a_stalled_worker_starts_after_a_delete_ends(monkeypa
     assert await unfinished(shop) == []
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("many", [False, True], ids=["grandchild", "groups"]),
     pytest.mark.parametrize("ending", ["again", "delete", "deadline"]),
 )
@@ -314,7 +314,7 @@ async def elder(run: Run):
     await run.child("it", "starter/1", returns=object)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("ending", [cancel, delete]),
     pytest.mark.parametrize("write", ["parent:", "input", "child:all 0"]),
 )

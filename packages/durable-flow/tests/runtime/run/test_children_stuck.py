@@ -4,7 +4,7 @@ import asyncio
 import random
 
 import pytest
-from pairing import paired
+from combining import in_turn
 from polling import until
 from shop import HOUR, Shop
 from workbench import split
@@ -235,7 +235,7 @@ async def test_a_cancellation_reaches_the_children_in_slots_of_other_groups():
     assert {listed.state for listed in await workflows(shop.store)} == {"finished"}
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("sellers", [12, 24]),
     pytest.mark.parametrize("record", ["offer", "answer", "given"]),
     pytest.mark.parametrize("is_written", [False, True]),

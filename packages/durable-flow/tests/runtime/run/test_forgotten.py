@@ -6,8 +6,8 @@ from contextlib import suppress
 from datetime import timedelta
 
 import pytest
+from combining import in_turn
 from garbage import collecting_own_garbage
-from pairing import paired
 
 from durable_core import Completed
 from durable_core.errors import Misconfigured
@@ -46,7 +46,7 @@ async def test_await_that_is_forgotten_is_an_error(probe: Probe, name: str) -> N
     assert await probe.keys() == ["charge"]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("use", [bool, str, "{}".format]),
     pytest.mark.parametrize("name", [*CALLS, "run.input(...)"]),
 )

@@ -3,15 +3,15 @@
 from itertools import count
 
 import pytest
+from combining import in_turn
 from crashed_races import CALLS, ID, QUOTE, crash, end_child, first_of, quote
-from pairing import paired
 from shop import HOUR, Shop
 
 from durable_core import Cancelled, Finished
 from durable_flow.runtime import Again, revive, send, signal, start
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("is_timer_first", [True, False]),
     pytest.mark.parametrize("timer", ["sleep", "timeout"]),
     pytest.mark.parametrize("winner", ["signal", "message", "child", "cancellable child"]),

@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
+from combining import in_turn
 from orders import HOUR, ORDER, Orders
-from pairing import paired
 
 from durable_conformance.testing import replay
 from durable_core import Retry
@@ -50,7 +50,7 @@ async def has_an_early_signal(store):
 STATES = pytest.mark.parametrize("state", [is_open, is_answered, has_a_signal, has_an_early_signal])
 
 
-@paired(STATES, pytest.mark.parametrize("options", [{}, {"timeout": HOUR, "default": False}]))
+@in_turn(STATES, pytest.mark.parametrize("options", [{}, {"timeout": HOUR, "default": False}]))
 async def test_a_renamed_wait_is_reported(shop, state, options):
     """RUN-REPLAY-WAIT"""
     await shop.run(version(shop))
@@ -61,7 +61,7 @@ async def test_a_renamed_wait_is_reported(shop, state, options):
     assert "keep its name" in str(replayed)
 
 
-@paired(
+@in_turn(
     STATES,
     pytest.mark.parametrize(
         "beside",
@@ -97,7 +97,7 @@ async def add_a_wait_behind_a_patch(run: Run) -> None:
         await run.awaiting("reviewed", bool)
 
 
-@paired(
+@in_turn(
     STATES,
     pytest.mark.parametrize(
         "change",

@@ -4,7 +4,7 @@ import asyncio
 from datetime import timedelta
 
 import pytest
-from pairing import paired
+from combining import in_turn
 from workbench import Workbench
 
 from durable_conformance.testing import crash_everywhere
@@ -53,7 +53,7 @@ def calling(function, **options):
     return body
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("kind", ["plain", "asynchronous"]),
     pytest.mark.parametrize(
         ("errors", "ended", "runs"),

@@ -12,7 +12,7 @@ from datetime import timedelta
 
 import pytest
 import sentry_sdk
-from pairing import paired
+from combining import in_turn
 from sentry_sdk.integrations.asyncio import patch_asyncio
 from tracking import functions_in, sentry
 
@@ -119,7 +119,7 @@ def resetting():
 
 
 @pytest.mark.parametrize("function", [bind_and_fail, bind_and_fail_async])
-@paired(
+@in_turn(
     pytest.mark.parametrize("retry", [None, Retry(attempts=2)], ids=["by the worker", "by itself"]),
     pytest.mark.parametrize("around", [nullcontext, resetting]),
     pytest.mark.parametrize("log_messages", [True, False]),

@@ -10,7 +10,7 @@ from contextlib import suppress
 from datetime import timedelta
 
 import pytest
-from pairing import paired
+from combining import in_turn
 
 import durable_core
 from durable_conformance.memory import MemoryDurable
@@ -140,7 +140,7 @@ async def wait_until_freed():
     await asyncio.to_thread(wait_until, lambda: not any(one() for one in images), "all is free", 10)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("step", [in_thread, timing_out, in_loop]),
     pytest.mark.parametrize(
         "function",

@@ -4,7 +4,7 @@ import asyncio
 from datetime import timedelta
 
 import pytest
-from pairing import POLICIES, paired
+from combining import POLICIES, in_turn
 from shop import HOUR, Shop
 
 from durable_core import Finished, Retry
@@ -42,7 +42,7 @@ async def run_once(shop, workflow, **options):
     return await shop.result(ID)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("options", [{}, {"retry": ONCE}, {"at_most_once": True}], ids=str),
     POLICIES,
 )

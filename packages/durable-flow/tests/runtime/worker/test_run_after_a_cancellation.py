@@ -3,7 +3,7 @@
 from datetime import timedelta
 
 import pytest
-from pairing import POLICIES, paired
+from combining import POLICIES, in_turn
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
@@ -160,7 +160,7 @@ async def order(run: Run) -> object:
     return payments
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize(
         ("events", "payments"),
         [
@@ -220,7 +220,7 @@ async def greeted(store, policy=None):
     return await result(store, ID)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("is_moment", [False, True]),
     pytest.mark.parametrize("old", [None, HOUR, 9 * HOUR]),
     POLICIES,

@@ -5,8 +5,8 @@ import sys
 from datetime import timedelta
 
 import pytest
+from combining import in_turn
 from outages import POLICY, SECOND, Outage, W
-from pairing import paired
 
 from durable_core import Failed, Finished, Retry
 from durable_flow.fork import fork
@@ -51,7 +51,7 @@ async def send_each_second(outage, count):
     await outage.repeat(lambda: send(outage.store, W, None), count)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("is_split", [False, True]), pytest.mark.parametrize("kind", ARRIVALS)
 )
 async def test_a_step_outlasts_an_outage_beside_arrivals(kind, is_split):

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from datetime import timedelta
 
 import pytest
-from pairing import paired
+from combining import in_turn
 from polling import until
 
 from durable_conformance.clock import ManualClock
@@ -136,7 +136,7 @@ async def test_the_log_warns_before_the_budget_ends(caplog, is_async, within, qu
         assert await result(store, "report/1", wait=LONG) == Finished(1)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("options", [{}, {"at_most_once": True}, {"retry": Retry()}]),
     pytest.mark.parametrize("redeliveries", [0, 1, 8]),
 )

@@ -5,8 +5,8 @@ from datetime import timedelta
 from itertools import pairwise
 
 import pytest
+from combining import in_turn
 from outages import SECOND, Outage, W
-from pairing import paired
 
 from durable_core import Cancelled, Failed, Finished, Retry
 from durable_flow.runtime import cancel, send, signal, start, status
@@ -52,7 +52,7 @@ def gaps(calls):
     return [later - earlier for earlier, later in pairwise(calls)]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("is_split", [False, True]), pytest.mark.parametrize("kind", WAKEUPS)
 )
 async def test_a_failure_that_causes_a_wakeup_is_slowed_down(kind, is_split):

@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 
 import pytest
-from pairing import paired
+from combining import in_turn
 from timed_world import CACHES, W, World, in_virtual_time, race, seconds, take, until
 
 from durable_core import Cancelled, Failed, Finished, GiveUp, Retry
@@ -101,7 +101,7 @@ def with_hostel(trip, drop, **options):
     return body
 
 
-@paired(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("drop", DROPS))
+@in_turn(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("drop", DROPS))
 @in_virtual_time
 async def test_no_step_begins_beside_an_abandoned_child(monkeypatch, drop, cache):
     """RUN-CHILD-ABANDONED: also once the child has finished, and past the worker's attempts."""
@@ -137,7 +137,7 @@ async def test_no_other_work_begins_either(monkeypatch, name):
         assert not await store.checkpointer.load("hotel/2")
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize(("cancellable", "end"), [(True, "release"), (False, "confirm")]),
     pytest.mark.parametrize("drop", DROPS),
 )
@@ -287,7 +287,7 @@ async def awaits_its_result(trip, run):
     await result_of(run, "ended", "hotel/1", str)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("cache", CACHES),
     pytest.mark.parametrize("then", [awaits_it_again, awaits_it_beside_a_step, awaits_its_result]),
     pytest.mark.parametrize("drop", [fail_group, time_out]),
@@ -382,7 +382,7 @@ async def test_twin_again_cancels_the_child(monkeypatch):
     assert sorted(trip.log) == ["hostel", "release"]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("is_cancelled", [False, True])
 )
 @in_virtual_time

@@ -6,8 +6,8 @@ from datetime import timedelta
 
 import pytest
 from changed_orders import CANCELLED, KINDS, Shop, missed_by, rental, saga
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER
-from pairing import POLICIES, paired
 
 from durable_core import Cancelled, Retry, keys
 from durable_flow.runtime import Run, Worker, cancel, result, revive, signal, start
@@ -19,7 +19,7 @@ def shop(policy):
     return Shop(policy)
 
 
-@paired(
+@in_turn(
     KINDS,
     pytest.mark.parametrize(
         ("steps", "missed"),
@@ -48,7 +48,7 @@ async def test_a_cancellation_that_would_miss_a_recorded_call_is_refused(shop, k
 
 
 @KINDS
-@paired(
+@in_turn(
     pytest.mark.parametrize(
         ("steps", "undo"),
         [("charge pack thank", "undo charge pack"), ("pack thank", "undo pack")],
@@ -63,7 +63,7 @@ async def test_twin_a_change_that_leaves_no_call_ahead_is_not_refused(shop, kind
     assert shop.done == [undo]
 
 
-@paired(KINDS, POLICIES)
+@in_turn(KINDS, POLICIES)
 async def test_the_cleanup_runs_without_the_calls_once_one_is_given_up(shop, kind, caplog):
     """RUN-ADDED-UNSEEN"""
     new = kind(shop, "audit", "charge", "pack")
@@ -150,7 +150,7 @@ async def a_sleep(shop, run):
     await run.sleep("think", HOUR)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize(
         "added", [in_a_task, for_each, of_the_library, with_options, a_wait, a_sleep]
     ),
@@ -171,7 +171,7 @@ async def test_a_patch_lets_a_refused_cancellation_clean_up(shop, added):
     assert (await shop.work(new), shop.done) == (CANCELLED, ["undo charge"])
 
 
-@paired(pytest.mark.parametrize("changed", ["a", "b", "c", "abc"]), POLICIES)
+@in_turn(pytest.mark.parametrize("changed", ["a", "b", "c", "abc"]), POLICIES)
 async def test_a_call_is_missed_although_other_branches_have_got_further(shop, changed):
     """RUN-ADDED-REFUSED: a refused pass leaves the order as it is, so the next is refused too."""
 
@@ -216,7 +216,7 @@ def sleeper(shop, *, sleeps=True, steps=()):
     return order
 
 
-@paired(pytest.mark.parametrize("change", [{"steps": ["audit"]}, {"sleeps": False}]), POLICIES)
+@in_turn(pytest.mark.parametrize("change", [{"steps": ["audit"]}, {"sleeps": False}]), POLICIES)
 async def test_a_recorded_sleep_is_missed_too(shop, change):
     """RUN-ADDED-REFUSED"""
     ended = await shop.cancel_after_deploy(sleeper(shop), sleeper(shop, **change))
@@ -251,7 +251,7 @@ async def test_a_missed_child_is_cancelled_with_the_whole_cleanup(shop):
     assert (await result(shop.store, "parcel/1")).cancelled
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("retry", [None, Retry(attempts=1), Retry(100 * HOUR, 100 * HOUR)]),
     POLICIES,
 )
@@ -276,7 +276,7 @@ async def test_an_added_step_that_keeps_failing_does_not_hide_the_charge(shop, r
     assert shop.done == ["charge", "undo charge"]
 
 
-@paired(pytest.mark.parametrize("cleanup", ["release", "get_deposit"]), POLICIES)
+@in_turn(pytest.mark.parametrize("cleanup", ["release", "get_deposit"]), POLICIES)
 async def test_an_added_step_of_a_cleanup_runs_only_by_force(shop, cleanup):
     """RUN-HISTORY"""
 
@@ -310,7 +310,7 @@ async def test_a_deploy_during_the_cleanup_does_not_change_what_it_undoes(shop):
     [({"first": ["audit"]}, "'rent'"), ({"then": ["audit"]}, "'draining'")],
     ids=["before a record", "after the last record"],
 )
-@paired(pytest.mark.parametrize("is_given_up", [False, True]), POLICIES)
+@in_turn(pytest.mark.parametrize("is_given_up", [False, True]), POLICIES)
 async def test_a_deploy_does_not_end_a_cleanup(shop, added, missed, is_given_up):
     """RUN-ADDED-REFUSED, RUN-ADDED-UNSEEN"""
     assert await shop.cancel_after_deploy(rental(shop), rental(shop)) is None
@@ -325,7 +325,7 @@ async def test_a_deploy_does_not_end_a_cleanup(shop, added, missed, is_given_up)
         assert (await shop.work(rental(shop)), shop.done) == (CANCELLED, ["give back"])
 
 
-@paired(pytest.mark.parametrize("changed", ["", " a", " b"]), POLICIES)
+@in_turn(pytest.mark.parametrize("changed", ["", " a", " b"]), POLICIES)
 async def test_a_deploy_does_not_end_the_cleanup_of_one_branch(shop, changed):
     """RUN-ADDED-REFUSED"""
 
@@ -378,7 +378,7 @@ async def test_twin_a_step_inside_a_step_that_waits_for_its_retry_is_not_missed(
     assert (await shop.cancel_after_deploy(order, order), shop.done) == (CANCELLED, ["refund"])
 
 
-@paired(pytest.mark.parametrize("returns", [None, str]), POLICIES)
+@in_turn(pytest.mark.parametrize("returns", [None, str]), POLICIES)
 async def test_twin_a_step_that_has_timed_out_is_not_taken_for_an_added_one(shop, returns, caplog):
     """RUN-ADDED-REFUSED"""
 

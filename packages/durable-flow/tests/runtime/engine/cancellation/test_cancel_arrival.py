@@ -4,8 +4,8 @@ import asyncio
 from datetime import timedelta
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER, Orders
-from pairing import POLICIES, paired
 from timed_orders import CANCELLED, TimedOrders
 from timed_world import CACHES, W, in_virtual_time, seconds
 
@@ -67,7 +67,7 @@ async def test_twin_a_cancellation_after_the_end_refunds_nothing(shop):
     assert (await shop.settle(shop.pay), shop.refunds) == (Finished(None), [])
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize(("deadline", "refunds"), [(HOUR / 2, ["tea"]), (HOUR + SECOND, [])]),
     POLICIES,
 )
@@ -162,7 +162,7 @@ async def test_a_sleep_stays_open_while_a_child_cleans_up(shop):
     assert (await result(shop.store, ORDER), shop.refunds) == (CANCELLED, ["tea"])
 
 
-@paired(pytest.mark.parametrize("where", ["cleanup", "shield"]), POLICIES)
+@in_turn(pytest.mark.parametrize("where", ["cleanup", "shield"]), POLICIES)
 async def test_twin_a_sleep_that_has_ended_in_a_cleanup_or_a_shield_returns(shop, where):
     """RUN-CANCEL-ARRIVAL"""
 
@@ -201,7 +201,7 @@ async def test_twin_a_sleep_that_a_pass_has_gone_past_stays_over(shop):
     assert shop.done == ["charge tea", "ship"]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("cancel_at", [1.1, 4.9, 5.1])
 )
 @pytest.mark.parametrize("crash_at", [None, 2, 7])
@@ -262,7 +262,7 @@ def family(policy):
 
 
 @pytest.mark.parametrize("levels", [1, 2])
-@paired(pytest.mark.parametrize("by_deadline", [False, True]), POLICIES)
+@in_turn(pytest.mark.parametrize("by_deadline", [False, True]), POLICIES)
 async def test_a_childs_sleep_does_not_beat_its_parents_cancellation(family, levels, by_deadline):
     """RUN-CANCEL-ARRIVAL-CHILD"""
     await family.begin_family(levels=levels, deadline=HOUR / 2 if by_deadline else None)
@@ -336,7 +336,7 @@ async def test_a_child_waits_for_a_parent_without_a_worker_and_logs_that(family,
     assert (await family.work_from_below(), family.refunds) == (CANCELLED, ["tea"])
 
 
-@paired(pytest.mark.parametrize("levels", [1, 2]), POLICIES)
+@in_turn(pytest.mark.parametrize("levels", [1, 2]), POLICIES)
 async def test_a_child_goes_on_if_its_parent_has_spared_it_without_a_note(
     family, levels, monkeypatch
 ):

@@ -6,8 +6,8 @@ from datetime import timedelta
 
 import anyio
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER, Orders, cancel_and_work, is_refused_at
-from pairing import POLICIES, paired
 
 from durable_conformance.testing import crash_everywhere
 from durable_core import Cancelled, Failed, Finished, Swallowed, keys
@@ -66,7 +66,7 @@ def conference(shop, book=as_step, rooms=6):
     return order
 
 
-@paired(pytest.mark.parametrize("book", [as_step, in_own_task, as_each, as_transaction]), POLICIES)
+@in_turn(pytest.mark.parametrize("book", [as_step, in_own_task, as_each, as_transaction]), POLICIES)
 async def test_queued_branches_begin_nothing(shop, book):
     """RUN-CANCEL-BRANCHES: and the cleanup runs, with its own branches."""
     assert await cancelled(shop, conference(shop, book)) == CANCELLED
@@ -117,7 +117,7 @@ async def test_a_function_that_collects_the_cancellations_fails_after_the_cleanu
     assert sorted(shop.done) == ["unbook a", "unbook b", "unbook c"]
 
 
-@paired(pytest.mark.parametrize("join", ["gather", "group", "as_completed"]), POLICIES)
+@in_turn(pytest.mark.parametrize("join", ["gather", "group", "as_completed"]), POLICIES)
 async def test_cleanup_may_follow_the_except_block(shop, join):
     """RUN-CANCEL-BRANCHES: a branch gets `Cancelled` once."""
 
@@ -218,7 +218,7 @@ async def by_cleanup(work):
             await work()
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("protect", [by_shield, by_shielded_gather, by_scope, by_cleanup]),
     POLICIES,
 )
@@ -262,7 +262,7 @@ def log_result(task):
 
 
 @pytest.mark.parametrize("log", [log_exception, log_result])
-@paired(pytest.mark.parametrize("is_kept", [True, False], ids=["kept", "forgotten"]), POLICIES)
+@in_turn(pytest.mark.parametrize("is_kept", [True, False], ids=["kept", "forgotten"]), POLICIES)
 async def test_a_callback_that_logs_it_does_not_hide_it_from_the_function(shop, log, is_kept):
     """RUN-CANCEL-BRANCHES"""
 
@@ -277,7 +277,7 @@ async def test_a_callback_that_logs_it_does_not_hide_it_from_the_function(shop, 
     assert await cancelled(shop, order) == CANCELLED
 
 
-@paired(pytest.mark.parametrize("wrap", [asyncio.shield, asyncio.ensure_future]), POLICIES)
+@in_turn(pytest.mark.parametrize("wrap", [asyncio.shield, asyncio.ensure_future]), POLICIES)
 async def test_a_task_that_awaits_the_branch_does_not_hide_the_cancellation(shop, wrap):
     """RUN-CANCEL-BRANCHES"""
 
@@ -294,7 +294,7 @@ async def test_a_task_that_awaits_the_branch_does_not_hide_the_cancellation(shop
     assert await cancelled(shop, order) == CANCELLED
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("log", [log_exception, log_result]),
     pytest.mark.parametrize("beside", ["a shielded sleep", "a race", "an event"]),
     POLICIES,
@@ -369,7 +369,7 @@ class TaskSubclass(asyncio.Task):
     """asyncio wakes the awaiter of such a task through its `result`."""
 
 
-@paired(pytest.mark.parametrize("kind", [asyncio.Task, TaskSubclass]), POLICIES)
+@in_turn(pytest.mark.parametrize("kind", [asyncio.Task, TaskSubclass]), POLICIES)
 async def test_a_context_manager_may_catch_it_for_the_function(shop, kind):
     """RUN-CANCEL-BRANCHES"""
 
@@ -430,7 +430,7 @@ async def test_a_function_at_an_event_gets_it_although_another_task_has_read_it(
     assert await cancelled(shop, order) == CANCELLED
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("log", [log_exception, log_result]),
     pytest.mark.parametrize("read", ["exception", "result", "gather"]),
     POLICIES,
@@ -458,7 +458,7 @@ async def test_a_function_that_reads_such_a_task_has_heard_of_it(shop, log, read
     assert all(approval.result.__self__ is approval for approval in approvals)
 
 
-@paired(pytest.mark.parametrize("steps", [0, 1], ids=["at once", "after a step"]), POLICIES)
+@in_turn(pytest.mark.parametrize("steps", [0, 1], ids=["at once", "after a step"]), POLICIES)
 async def test_a_function_that_awaits_such_a_task_has_heard_of_it(shop, steps):
     """RUN-CANCEL-BRANCHES"""
 
@@ -608,7 +608,7 @@ async def test_a_race_that_one_branch_has_not_read_does_not_stop_the_cleanup_of_
     assert shop.done == ["release"]
 
 
-@paired(pytest.mark.parametrize("around", [asyncio.ensure_future, asyncio.shield]), POLICIES)
+@in_turn(pytest.mark.parametrize("around", [asyncio.ensure_future, asyncio.shield]), POLICIES)
 async def test_it_reaches_a_function_through_a_task_that_waits_at_an_event(shop, around):
     """RUN-CANCEL-BRANCHES, RUN-CANCEL-SHIELD-OUTSIDE"""
 

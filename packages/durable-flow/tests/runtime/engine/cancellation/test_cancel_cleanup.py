@@ -7,8 +7,8 @@ from datetime import timedelta
 
 import pytest
 from cleanup_blocks import CANCELLED, Shop, directly, gathered, in_finally, landings
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER, Orders
-from pairing import POLICIES, paired
 
 from durable_conformance.testing import crash_everywhere
 from durable_core import Cancelled, Failed, Finished, Retry, StepFailed
@@ -215,7 +215,7 @@ async def test_a_cleanup_step_that_failed_just_before_the_cancellation_can_be_re
     assert shop.done == ["unbook hotel"]
 
 
-@paired(pytest.mark.parametrize("refusals", [1, 99]), POLICIES)
+@in_turn(pytest.mark.parametrize("refusals", [1, 99]), POLICIES)
 async def test_a_parent_gets_it_after_the_cleanup_of_its_child_has_ended(shop, refusals):
     """RUN-CANCEL-CLEANUP: with the failure that the child compensates, or with its own."""
 
@@ -256,7 +256,7 @@ async def test_an_undeclared_exception_of_a_protected_step_gets_the_workers_retr
 
 
 @pytest.mark.parametrize("options", [{}, {"retry": SLOWLY}])
-@paired(pytest.mark.parametrize("has_finally", [False, True]), POLICIES)
+@in_turn(pytest.mark.parametrize("has_finally", [False, True]), POLICIES)
 async def test_a_protected_step_that_keeps_failing_leaves_a_failed_workflow(
     shop, options, has_finally
 ):
@@ -279,7 +279,7 @@ async def test_a_protected_step_that_keeps_failing_leaves_a_failed_workflow(
         assert shop.done.count("refund") == 1
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize(
         "options", [{}, {"retry": Retry(attempts=1)}, {"failures": (OSError,)}]
     ),
@@ -298,7 +298,7 @@ async def test_it_lands_on_the_step_at_which_the_workflow_has_failed(shop, optio
     assert len(landings(caplog)) == 1
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize(
         "call",
         [

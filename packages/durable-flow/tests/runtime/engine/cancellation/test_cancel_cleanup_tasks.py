@@ -6,8 +6,8 @@ from contextlib import suppress
 from datetime import timedelta
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER, Orders, cancel_and_work, cancelled, is_refused_at
-from pairing import POLICIES, paired
 
 from durable_core import Cancelled, Failed, Retry
 from durable_flow.runtime import Run, cancel, history, revive
@@ -46,7 +46,7 @@ async def in_race(*legs):
         task.cancel()
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("together", [in_group, in_race, asyncio.gather]),
     pytest.mark.parametrize("away", "ab"),
     POLICIES,
@@ -69,7 +69,7 @@ async def in_full(*legs):
             raise ended
 
 
-@paired(pytest.mark.parametrize("together", [in_group, in_full, asyncio.gather]), POLICIES)
+@in_turn(pytest.mark.parametrize("together", [in_group, in_full, asyncio.gather]), POLICIES)
 async def test_the_other_branches_clean_up_if_a_cleanup_uses_up_its_retries(shop, together):
     """RUN-CANCEL-CLEANUP: and a forced retry runs that step again, with its retries."""
 
@@ -117,7 +117,7 @@ async def test_a_branch_whose_timeout_fires_meanwhile_still_gets_it(shop):
     assert shop.done == []
 
 
-@paired(pytest.mark.parametrize("options", [{}, {"retry": SLOWLY}]), POLICIES)
+@in_turn(pytest.mark.parametrize("options", [{}, {"retry": SLOWLY}]), POLICIES)
 async def test_a_replay_keeps_the_other_branches_waiting(shop, options):
     """RUN-CANCEL-CLEANUP: also one whose call has not begun, and has no place in the order."""
 
@@ -267,7 +267,7 @@ async def test_a_race_inside_an_except_block_does_not_go_on(shop):
     assert "landed in a cleanup, at 'paid'" in (await warnings(shop))[0]
 
 
-@paired(pytest.mark.parametrize("is_in_except", [False, True]), POLICIES)
+@in_turn(pytest.mark.parametrize("is_in_except", [False, True]), POLICIES)
 async def test_a_race_inside_finally_goes_on(shop, is_in_except):
     """RUN-CANCEL-RACE, RUN-CANCEL-CLEANUP"""
 

@@ -4,8 +4,8 @@ import asyncio
 from datetime import timedelta
 
 import pytest
+from combining import in_turn
 from orders import HOUR, Orders
-from pairing import paired
 
 from durable_core import Cancelled, Failed, GiveUp, Retry, StepFailed
 from durable_flow.runtime import Run, cancel, result, revive, send, start
@@ -75,7 +75,7 @@ async def crash_on(_number: int) -> None:
     await crash()
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("rounds", [1, 10]),
     pytest.mark.parametrize(
         "trouble",
@@ -112,7 +112,7 @@ async def test_an_unread_record_delays_the_cleanup_only_for_some_attempts(shop):
     assert (await result(shop.store, "order/1"), shop.done) == (CANCELLED, ["charge", "refund"])
 
 
-@paired(pytest.mark.parametrize("error", [GiveUp("no"), KeyError("no")]), SHOPS)
+@in_turn(pytest.mark.parametrize("error", [GiveUp("no"), KeyError("no")]), SHOPS)
 async def test_a_body_that_fails_by_itself_stays_failed_until_it_is_dismissed(shop, error, caplog):
     """RUN-CANCEL-REFUSED, RUN-CANCEL-DISMISS: what it has compensated is not compensated again."""
 
@@ -154,7 +154,7 @@ async def test_twin_a_body_without_a_handler_ends_as_cancelled(shop, caplog):
     assert "order/1: ends as cancelled without further cleanup" in caplog.text
 
 
-@paired(pytest.mark.parametrize("way_on", [cancel, revive]), SHOPS)
+@in_turn(pytest.mark.parametrize("way_on", [cancel, revive]), SHOPS)
 async def test_fixed_code_runs_the_cleanup_of_a_refused_cancellation(shop, way_on):
     """RUN-CANCEL-REFUSED"""
 
@@ -171,7 +171,7 @@ async def test_fixed_code_runs_the_cleanup_of_a_refused_cancellation(shop, way_o
     assert (await result(shop.store, "order/1"), shop.done) == (CANCELLED, ["charge", "refund"])
 
 
-@paired(pytest.mark.parametrize("way_on", ["fix", "dismiss"]), SHOPS)
+@in_turn(pytest.mark.parametrize("way_on", ["fix", "dismiss"]), SHOPS)
 async def test_code_that_fails_above_its_recorded_steps_stays_failed(shop, way_on):
     """RUN-CANCEL-REFUSED"""
 
@@ -241,7 +241,7 @@ async def test_a_cleanup_that_fails_stays_visible(shop):
     assert await result(shop.store, "order/1") == Failed("declined")
 
 
-@paired(pytest.mark.parametrize("moment", ["step", "acknowledgement"]), SHOPS)
+@in_turn(pytest.mark.parametrize("moment", ["step", "acknowledgement"]), SHOPS)
 async def test_a_cancellation_that_races_with_the_failure_counts(shop, monkeypatch, moment):
     """RUN-CANCEL-FAILED: `cancel` finds nothing to revive yet."""
     fail = shop.store.fail
@@ -261,7 +261,7 @@ async def test_a_cancellation_that_races_with_the_failure_counts(shop, monkeypat
     assert (await result(shop.store, "order/1"), shop.done) == (CANCELLED, ["charge", "refund"])
 
 
-@paired(pytest.mark.parametrize("top", ["none", "fails too", "carries on"]), SHOPS)
+@in_turn(pytest.mark.parametrize("top", ["none", "fails too", "carries on"]), SHOPS)
 async def test_a_cancellation_reaches_the_children_of_a_failed_workflow(shop, top):
     """RUN-CANCEL-FAILED: also from that workflow's parent."""
 

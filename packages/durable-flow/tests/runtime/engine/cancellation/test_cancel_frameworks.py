@@ -9,8 +9,8 @@ from types import FunctionType, ModuleType
 
 import anyio
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER, Orders
-from pairing import POLICIES, paired
 from timed_orders import TimedOrders
 from timed_world import in_virtual_time
 
@@ -138,7 +138,7 @@ async def cancel_before(shop, *layers, is_beside_a_wait):
     return shop.done
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("is_beside_a_wait", [False, True]),
     pytest.mark.parametrize("inner", [*BLOCKS, *SHIELDS]),
     POLICIES,
@@ -150,7 +150,7 @@ async def test_a_framework_protects_nothing(shop, inner, is_beside_a_wait, caplo
     assert not caplog.messages
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize(
         ("own", "inner"),
         # a scope of anyio does not reach into a task of asyncio
@@ -164,7 +164,7 @@ async def test_the_application_protects_a_framework(shop, own, inner):
     assert done == ["pay", "refund"]
 
 
-@paired(pytest.mark.parametrize("own", [*BLOCKS, *SHIELDS]), POLICIES)
+@in_turn(pytest.mark.parametrize("own", [*BLOCKS, *SHIELDS]), POLICIES)
 async def test_the_application_protects_in_a_callback(shop, own):
     """RUN-CANCEL-FRAMEWORK"""
     done = await cancel_before(shop, of_framework(in_shield), own, is_beside_a_wait=True)

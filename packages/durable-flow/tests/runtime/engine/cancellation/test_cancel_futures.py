@@ -5,8 +5,8 @@ import time
 from weakref import WeakValueDictionary
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import ORDER, Orders
-from pairing import POLICIES, paired
 
 from durable_conformance.testing import replay
 from durable_core import Cancelled, Failed, Finished
@@ -27,7 +27,7 @@ def shop(policy):
     return Orders(policy)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("is_cancelled", [False, True]),
     pytest.mark.parametrize("around", AROUND),
     POLICIES,
@@ -94,7 +94,7 @@ def by_weak_registry(loop, future):
     return loop.call_later(0.02, lambda: WEAKLY_HELD["reply"].set_result(7))
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize(
         "resolve", [by_callback, by_thread, by_timer, by_registry, by_weak_registry]
     ),

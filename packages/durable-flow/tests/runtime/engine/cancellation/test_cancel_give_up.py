@@ -5,8 +5,8 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from datetime import timedelta
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER, Orders, dismissed
-from pairing import POLICIES, paired
 from refunding import (
     BLOCKS,
     OPTIONS,
@@ -37,7 +37,7 @@ def hold_ups(caplog):
     return [message for message in caplog.messages if "its cancellation" in message]
 
 
-@paired(OPTIONS, BLOCKS, POLICIES)
+@in_turn(OPTIONS, BLOCKS, POLICIES)
 async def test_no_repeated_cancel_drops_it_but_give_up_does(shop, block, options):
     """RUN-CANCEL-GIVE-UP: and the outer cleanup runs once."""
     order = refunding(shop, block, options)
@@ -61,7 +61,7 @@ async def test_a_step_that_is_given_up_is_not_reported_as_an_accident(shop, capl
     assert "landed" not in caplog.text
 
 
-@paired(OPTIONS, POLICIES)
+@in_turn(OPTIONS, POLICIES)
 async def test_the_log_names_the_step_and_both_ways_on(shop, options, caplog):
     """RUN-CANCEL-WAITS: when it first waits, and when the workflow has failed."""
     order = refunding(shop, in_except, options)
@@ -150,7 +150,7 @@ FAILURES = pytest.mark.parametrize(
 )
 
 
-@paired(FAILURES, pytest.mark.parametrize("is_wrapped", [False, True]), POLICIES)
+@in_turn(FAILURES, pytest.mark.parametrize("is_wrapped", [False, True]), POLICIES)
 async def test_a_failure_that_was_raised_again_can_be_given_up(shop, ship, is_wrapped, caplog):
     """RUN-CANCEL-GIVE-UP: also after a wrong name, which is no second `cancel`."""
     order = refunding(shop, raising_again(ship, is_wrapped=is_wrapped), {"retry": SLOWLY})
@@ -164,7 +164,7 @@ async def test_a_failure_that_was_raised_again_can_be_given_up(shop, ship, is_wr
     assert shop.done == ["other", "refund"]
 
 
-@paired(FAILURES, POLICIES)
+@in_turn(FAILURES, POLICIES)
 async def test_a_second_plain_cancel_does_not_compensate_twice(shop, ship):
     """RUN-CANCEL-CLEANUP: here "other" is the compensation."""
     order = refunding(shop, raising_again(ship), {"retry": SLOWLY})
@@ -174,7 +174,7 @@ async def test_a_second_plain_cancel_does_not_compensate_twice(shop, ship):
     assert shop.done == ["other"]
 
 
-@paired(FAILURES, pytest.mark.parametrize("has_later_step", [False, True]), POLICIES)
+@in_turn(FAILURES, pytest.mark.parametrize("has_later_step", [False, True]), POLICIES)
 async def test_a_step_can_be_given_up_after_cancelled_was_raised(shop, ship, has_later_step):
     """RUN-CANCEL-GIVE-UP"""
 
@@ -203,7 +203,7 @@ async def test_a_step_can_be_given_up_after_cancelled_was_raised(shop, ship, has
     assert shop.tried["unlock"] == tried
 
 
-@paired(pytest.mark.parametrize(("rounds", "tried"), [(3, 0), (10**9, 1)]), POLICIES)
+@in_turn(pytest.mark.parametrize(("rounds", "tried"), [(3, 0), (10**9, 1)]), POLICIES)
 async def test_a_workflow_that_insists_on_the_step_does_not_spin(shop, rounds, tried):
     """RUN-CANCEL-GIVE-UP"""
 
@@ -235,7 +235,7 @@ async def test_a_wait_in_a_cleanup_can_be_given_up(shop):
     assert (await shop.work(order)).cancelled
 
 
-@paired(pytest.mark.parametrize("is_delivered", [False, True]), POLICIES)
+@in_turn(pytest.mark.parametrize("is_delivered", [False, True]), POLICIES)
 async def test_a_running_pass_learns_that_a_step_is_given_up(shop, is_delivered):
     """RUN-CANCEL-GIVE-UP"""
 
@@ -258,7 +258,7 @@ async def test_a_running_pass_learns_that_a_step_is_given_up(shop, is_delivered)
     assert shop.done == [0, 1, "refund"]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("options", [{}, {"retry": Retry(attempts=1)}], ids=["worker", "retry"]),
     POLICIES,
 )
@@ -311,7 +311,7 @@ async def fail_before_the_deadline(shop, order):
     shop.clock.advance(100 * HOUR)
 
 
-@paired(
+@in_turn(
     OPTIONS,
     pytest.mark.parametrize(
         "block",
@@ -381,7 +381,7 @@ REFUNDS = pytest.mark.parametrize(
 )
 
 
-@paired(OPTIONS, REFUNDS, POLICIES)
+@in_turn(OPTIONS, REFUNDS, POLICIES)
 async def test_reviving_after_the_deadline_runs_no_step_whose_failure_was_compensated(
     shop, saga, options
 ):
@@ -410,7 +410,7 @@ async def test_a_step_that_was_exhausted_after_cancel_is_retried_behind_a_finall
     assert shop.done == ["unlock", "other", "refund"]
 
 
-@paired(pytest.mark.parametrize("saga", [refund_in_except, refund_by_flag]), POLICIES)
+@in_turn(pytest.mark.parametrize("saga", [refund_in_except, refund_by_flag]), POLICIES)
 async def test_it_is_not_retried_once_it_was_compensated(shop, saga):
     """RUN-CANCEL-DEADLINE"""
 
@@ -473,7 +473,7 @@ def with_plan_b(shop, child):
     return order
 
 
-@paired(pytest.mark.parametrize("cancelled", [ORDER, "order/2"]), POLICIES)
+@in_turn(pytest.mark.parametrize("cancelled", [ORDER, "order/2"]), POLICIES)
 async def test_a_cancelled_parent_does_not_act_on_the_failure_of_its_child(shop, cancelled):
     """RUN-CANCEL-CHILD: one that is not cancelled does."""
     order = with_plan_b(shop, lambda run: in_except(shop, run, {"retry": SLOWLY}))

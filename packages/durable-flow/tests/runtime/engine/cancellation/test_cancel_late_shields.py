@@ -5,7 +5,7 @@ from contextlib import suppress
 from itertools import takewhile
 
 import pytest
-from pairing import paired
+from combining import in_turn
 from timed_family import ORDER, Family, send
 from timed_world import CACHES, in_virtual_time, seconds
 
@@ -81,7 +81,7 @@ async def parcel_after_deploy(shop, order, cache=None):
     return await shop.state(PARCEL)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("cache", CACHES, ids=["replayed", "cached"]),
     pytest.mark.parametrize(
         "body",

@@ -5,8 +5,8 @@ from datetime import timedelta
 from itertools import cycle, pairwise
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER, Orders
-from pairing import POLICIES, paired
 
 from durable_core import Cancelled, Failed, Finished, StepFailed
 from durable_flow import workflow
@@ -120,7 +120,7 @@ async def test_a_loop_of_any_calls_ends_within_three_seconds(names):
     assert ended_rounds <= {0, 1, 2, 3, 4}
 
 
-@paired(pytest.mark.parametrize("read", READS), POLICIES)
+@in_turn(pytest.mark.parametrize("read", READS), POLICIES)
 async def test_no_step_follows_the_read_that_has_loaded_it(shop, read):
     """RUN-CANCEL-LOADED"""
 
@@ -137,7 +137,7 @@ async def test_no_step_follows_the_read_that_has_loaded_it(shop, read):
     assert shop.done == ["close"]
 
 
-@paired(pytest.mark.parametrize("read", READS), POLICIES)
+@in_turn(pytest.mark.parametrize("read", READS), POLICIES)
 async def test_a_def_workflow_ends_its_cleanup_and_then_stops(shop, read):
     """RUN-CANCEL-LOADED"""
 
@@ -165,7 +165,7 @@ async def directly(work):
     return await work
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("read", READS),
     pytest.mark.parametrize("way", [directly, asyncio.gather, asyncio.shield, in_group]),
     POLICIES,
@@ -191,7 +191,7 @@ async def test_twin_a_cleanup_runs_to_its_end_after_a_read(shop, read, way):
     assert shop.done == [f"refund {number}" for number in range(6)]
 
 
-@paired(pytest.mark.parametrize("read", READS), POLICIES)
+@in_turn(pytest.mark.parametrize("read", READS), POLICIES)
 async def test_twin_a_cleanup_runs_after_the_read_of_another_branch(shop, read):
     """RUN-CANCEL-LOADED"""
 
@@ -216,7 +216,7 @@ async def test_twin_a_cleanup_runs_after_the_read_of_another_branch(shop, read):
     assert shop.done == ["undo 0", "undo 1", "undo 2", "refund"]
 
 
-@paired(pytest.mark.parametrize("has_step", [True, False]), POLICIES)
+@in_turn(pytest.mark.parametrize("has_step", [True, False]), POLICIES)
 async def test_a_loop_of_reads_in_a_cleanup_has_a_bound(shop, tune, has_step):
     """RUN-CANCEL-LOADED, RUN-CANCEL-CLEANUP"""
     tune(**{"cleanup_steps" if has_step else "cleanup_reads": 5})
@@ -289,7 +289,7 @@ async def test_twin_a_deadline_ends_a_loop_of_reads(shop):
     assert shop.done == ["trade", "trade"]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("read", ["pending", "receive", "backlog"]),
     pytest.mark.parametrize("is_in_cleanup", [True, False]),
     POLICIES,
@@ -319,7 +319,7 @@ async def test_twin_a_later_message_is_handled_once(shop, read, is_in_cleanup):
     assert shop.done == ["book 250"]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize(("way", "read"), [(directly, "backlog"), (asyncio.shield, "pending")]),
     POLICIES,
 )

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from pairing import paired
+from combining import in_turn
 from timed_orders import CANCELLED, TimedOrders
 from timed_world import CACHES, W, in_virtual_time, now, seconds, until
 
@@ -16,7 +16,7 @@ def room(run):
     return run.child("room", "room/1", returns=str)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("cache", CACHES),
     pytest.mark.parametrize("crash_at", [None, 0.5, 1.6, 3]),
     pytest.mark.parametrize("is_gathered", [True, False]),

@@ -4,8 +4,8 @@ import asyncio
 from contextlib import ExitStack, suppress
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER, Orders, cancel_and_work, cancelled, is_refused_at
-from pairing import POLICIES, paired
 
 from durable_core import Cancelled, Failed, Finished, StepFailed
 from durable_flow.runtime import Again, Run, cancel, revive, start
@@ -75,7 +75,7 @@ UNSEEN = [
 ]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("race", UNSEEN),
     pytest.mark.parametrize("has_step", [True, False]),
     POLICIES,
@@ -151,7 +151,7 @@ async def by_raising_a_result(run):
     raise (await asyncio.gather(*racers(run), return_exceptions=True))[1]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("way", [by_await, by_result, by_gather, by_group, by_raising_a_result]),
     POLICIES,
 )
@@ -203,7 +203,7 @@ async def by_asking(run):
     done.pop().exception()
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize(
         "way",
         [
@@ -248,7 +248,7 @@ FOLLOWING = {
 }
 
 
-@paired(pytest.mark.parametrize("kind", FOLLOWING), POLICIES)
+@in_turn(pytest.mark.parametrize("kind", FOLLOWING), POLICIES)
 async def test_no_kind_of_call_follows_a_swallowed_cancellation(shop, kind):
     """RUN-CANCEL-WENT-ON"""
 
@@ -269,7 +269,7 @@ async def test_a_swallowed_cancellation_is_not_lost_at_again(shop):
     assert is_refused_at(await cancelled(shop, order), "")
 
 
-@paired(pytest.mark.parametrize("way_on", ["fix", "dismiss"]), POLICIES)
+@in_turn(pytest.mark.parametrize("way_on", ["fix", "dismiss"]), POLICIES)
 async def test_the_ways_on_from_a_swallowed_cancellation_end_the_workflow(shop, way_on):
     """RUN-CANCEL-WENT-ON, RUN-CANCEL-DISMISS"""
     is_fixed = False

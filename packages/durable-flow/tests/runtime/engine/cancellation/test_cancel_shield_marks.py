@@ -4,8 +4,8 @@ import asyncio
 
 import anyio
 import pytest
+from combining import POLICIES, in_turn
 from orders import ORDER, Orders
-from pairing import POLICIES, paired
 
 from durable_conformance.testing import crash_everywhere
 from durable_core import Cancelled, Failed, Finished
@@ -74,7 +74,7 @@ def refunding(shop, before, shielded, ship):
     return order
 
 
-@paired(SHIELDS, POLICIES)
+@in_turn(SHIELDS, POLICIES)
 async def test_a_shield_whose_worker_has_stopped_is_not_refunded(shop, shielded):
     """RUN-CANCEL-SHIELD-BEGUN: the first pass has not noticed the cancellation."""
     is_shipping = asyncio.Event()
@@ -97,7 +97,7 @@ async def test_a_shield_whose_worker_has_stopped_is_not_refunded(shop, shielded)
     assert shop.done == ["ship", "ship"]
 
 
-@paired(SHIELDS, pytest.mark.parametrize("has_bug", [False, True]), POLICIES)
+@in_turn(SHIELDS, pytest.mark.parametrize("has_bug", [False, True]), POLICIES)
 async def test_a_shield_does_not_begin_after_a_signal_or_a_fix(shop, shielded, has_bug):
     """RUN-CANCEL-SHIELD-BEGUN"""
 

@@ -6,7 +6,7 @@ from itertools import count
 
 import anyio
 import pytest
-from pairing import paired
+from combining import in_turn
 from timed_orders import CANCELLED, TimedOrders
 from timed_world import CACHES, W, answered, in_virtual_time, now, seconds
 
@@ -126,7 +126,7 @@ def of_a_library(run):
     return hooks.waits.call("parcel", look)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("is_told_first", [False, True]),
     pytest.mark.parametrize(
         ("work", "crash_at"),
@@ -185,7 +185,7 @@ async def in_group(run, duration):
         group.create_task(cleaning_up(run, duration, "child"))
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("crash_at", [None, 6]),
     pytest.mark.parametrize(
         "body", [beside_a_wait, in_a_branch, in_a_shielded_branch, in_gather, in_group]

@@ -6,8 +6,8 @@ from itertools import count, pairwise
 
 import anyio
 import pytest
+from combining import in_turn
 from orders import HOUR, ORDER, Orders, cancel_and_work
-from pairing import paired
 from timed_orders import CANCELLED, TimedOrders
 from timed_world import CACHES, W, answered, in_virtual_time, now, seconds, until
 
@@ -53,7 +53,7 @@ async def check_transfer(shop, shield, cancel_at, crash_at=None):
     assert await replay(shop.store, W, order)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("cancel_at", [1.1, 4]),
     pytest.mark.parametrize("shield", [in_shield, in_shielded_gather, in_scope]),
 )
@@ -64,7 +64,7 @@ async def test_a_shielded_branch_runs_to_its_end(shield, cancel_at):
 
 
 @pytest.mark.parametrize("cancel_at", [1.1, 3])
-@paired(
+@in_turn(
     pytest.mark.parametrize("crash_at", [None, 3.5]), pytest.mark.parametrize("options", STARTS)
 )
 @in_virtual_time
@@ -90,14 +90,14 @@ async def test_a_task_that_bypasses_the_loop_is_in_the_shield_of_its_creator(
     assert shop.done == ["debit", "note debit", "credit", "note credit"]
 
 
-@paired(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("crash_at", CRASHES[2:]))
+@in_turn(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("crash_at", CRASHES[2:]))
 @in_virtual_time
 async def test_a_shield_whose_first_step_met_a_crash_runs_to_its_end(crash_at, cache):
     """RUN-CANCEL-SHIELD: and so it does after any later crash."""
     await check_transfer(TimedOrders(cache), in_shield, 1.1, crash_at)
 
 
-@paired(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("crash_at", CRASHES))
+@in_turn(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("crash_at", CRASHES))
 @in_virtual_time
 async def test_a_handler_that_uses_the_task_gets_it_at_the_shield(crash_at, cache):
     """RUN-CANCEL-SHIELD-OUTSIDE"""
@@ -161,7 +161,7 @@ async def with_a_child(shop, run):
     await run.child("room", "room/1", returns=str)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize(("crash_at", "cache"), [(None, None), (4.5, None), (None, CACHES[1])]),
     pytest.mark.parametrize(
         "work",
@@ -187,7 +187,7 @@ async def test_a_heartbeat_goes_on_while_others_work(work, crash_at, cache):
     assert await replay(shop.store, W, order)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("cache", CACHES),
     pytest.mark.parametrize("crash_at", CRASHES),
     pytest.mark.parametrize("cancel_at", [1.1, 5]),
@@ -225,7 +225,7 @@ async def in_group(*branches):
             group.create_task(branch)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("crash_at", [None, 3, 6.5]),
     pytest.mark.parametrize("together", [in_gather, in_group]),
 )
@@ -307,7 +307,7 @@ async def shielded_retry(shop, run):
     await shop.step(run, "credit")
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("crash_at", [None, 3]),
     pytest.mark.parametrize("work", [shielded_child, shielded_steps, shielded_retry]),
 )

@@ -4,7 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
-from pairing import paired
+from combining import in_turn
 from timed_world import CACHES, W, World, in_virtual_time, line_marked, seconds, until
 
 from durable_core import Cancelled, Failed
@@ -105,7 +105,7 @@ async def catches_it_later(shop, run):
 UNREAD = [returns, goes_on, reads_too_late, around_a_branch, in_a_branch, catches_it_later]
 
 
-@paired(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("order", UNREAD))
+@in_turn(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("order", UNREAD))
 @in_virtual_time
 async def test_a_race_that_skips_its_handler_keeps_the_workflow_failed(monkeypatch, order, cache):
     """RUN-CANCEL-RACE-SKIPPED"""
@@ -167,7 +167,7 @@ async def has_nothing_to_refund(shop, run):
 READ = [reads_it, makes_another_call, reads_it_in_a_later_try, awaits_it_again]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("cache", CACHES),
     pytest.mark.parametrize("order", [*READ, has_nothing_to_refund]),
 )
@@ -322,7 +322,7 @@ async def times_out(run):
 DRAINS = [sleeps, awaits_a_signal, awaits_a_child, sleeps_in_a_task, sleeps_in_a_shield, times_out]
 
 
-@paired(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("drain", DRAINS))
+@in_turn(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("drain", DRAINS))
 @in_virtual_time
 async def test_the_workflow_waits_for_the_cleanup_of_its_slower_branch(monkeypatch, drain, cache):
     """RUN-CANCEL-SIBLING-WAITS"""

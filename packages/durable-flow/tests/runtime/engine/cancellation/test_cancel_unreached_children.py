@@ -4,8 +4,8 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from combining import in_turn
 from orders import HOUR, ORDER, Orders
-from pairing import paired
 
 from durable_core import Cancelled, Finished, GiveUp, StepFailed
 from durable_core.errors import NotAsked
@@ -119,7 +119,7 @@ async def test_a_child_is_cancelled_although_its_parent_stays_failed(change, pau
     assert shop.done == ["reserve", "charge", "refund", "release"]
 
 
-@paired(
+@in_turn(
     each_change,
     pytest.mark.parametrize("around", [in_a_shield, in_a_shielded_branch, past_a_finish]),
 )
@@ -168,7 +168,7 @@ async def beside_a_finish(shop, run, child):
         await shipping
 
 
-@paired(
+@in_turn(
     each_change,
     pytest.mark.parametrize(
         "around", [in_a_late_shield, in_a_late_shield_of_its_group, beside_a_finish]
@@ -233,7 +233,7 @@ async def beside_a_finish_on(shop, run, child):
         await shipping
 
 
-@paired(
+@in_turn(
     each_change,
     pytest.mark.parametrize(
         "around",

@@ -3,8 +3,8 @@
 from contextlib import AsyncExitStack, asynccontextmanager
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, Orders
-from pairing import POLICIES, paired
 
 from durable_core import Cancelled
 from durable_flow.runtime import Run, history
@@ -77,7 +77,7 @@ async def cancel_inside(shop, way, generator):
     assert (await shop.run(order)).cancelled
 
 
-@paired(WAYS, POLICIES)
+@in_turn(WAYS, POLICIES)
 async def test_a_cancelled_payment_is_not_captured_at_the_end_of_a_with(shop, way, caplog):
     """RUN-CANCEL-YIELD: and that is reported once."""
 
@@ -94,7 +94,7 @@ async def test_a_cancelled_payment_is_not_captured_at_the_end_of_a_with(shop, wa
     assert "'capture', after the yield in" in warning
 
 
-@paired(WAYS, POLICIES)
+@in_turn(WAYS, POLICIES)
 async def test_the_finally_of_the_generator_is_protected(shop, way, caplog):
     """RUN-CANCEL-YIELD"""
 
@@ -108,7 +108,7 @@ async def test_the_finally_of_the_generator_is_protected(shop, way, caplog):
     assert (shop.done, caplog.messages) == (["give back", "void"], [])
 
 
-@paired(WAYS, POLICIES)
+@in_turn(WAYS, POLICIES)
 async def test_a_whole_with_in_a_cleanup_is_protected(shop, way):
     """RUN-CANCEL-YIELD"""
 

@@ -4,7 +4,7 @@ import asyncio
 from contextlib import asynccontextmanager, suppress
 
 import pytest
-from pairing import paired
+from combining import in_turn
 from timed_world import CACHES, W, World, in_virtual_time, now, race, seconds, take, until
 
 from durable_conformance.clock import ManualClock
@@ -94,7 +94,7 @@ async def time_out(run):
 DROPS = [lose_race, fail_group, catch_step, time_out]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("cache", CACHES),
     pytest.mark.parametrize("then", ["step", "sleep"]),
     pytest.mark.parametrize("drop", DROPS),
@@ -152,7 +152,7 @@ async def test_the_call_can_be_made_again_to_wait_for_the_cleanup(monkeypatch, c
     assert trip.log == ["release", "hostel"]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("cache", CACHES),
     pytest.mark.parametrize("how", ["group", "finally", "own error"]),
 )
@@ -262,7 +262,7 @@ async def test_a_suspension_and_a_shutdown_cancel_no_child(monkeypatch, cache):
     assert trip.log == ["confirm"]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("moment", [2 + tenth / 10 for tenth in range(12)]),
     pytest.mark.parametrize("is_signalled", [False, True]),
 )

@@ -4,8 +4,8 @@ import asyncio
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER, Orders
-from pairing import POLICIES, paired
 
 from durable_core import Finished
 from durable_flow.runtime import Run, cancel, signal
@@ -54,7 +54,7 @@ THROWS = pytest.mark.parametrize("throw", [stop_a_task, time_out])
 WAYS = pytest.mark.parametrize("way", [in_a_function, in_a_generator, in_an_exit])
 
 
-@paired(THROWS, WAYS, POLICIES)
+@in_turn(THROWS, WAYS, POLICIES)
 async def test_a_helper_of_a_cleanup_waits_for_the_retry(policy, way, throw):
     """RUN-CAUGHT-CLEANUP"""
     shop = Orders(policy)
@@ -95,7 +95,7 @@ async def test_a_helper_through_which_its_own_timeout_passes_waits_for_the_retry
     assert shop.done == ["ship", "release"]
 
 
-@paired(THROWS, WAYS, POLICIES)
+@in_turn(THROWS, WAYS, POLICIES)
 async def test_a_helper_may_wait_while_another_branch_has_overlooked_it(policy, way, throw):
     """RUN-CANCEL-RACE"""
     shop = Orders(policy)

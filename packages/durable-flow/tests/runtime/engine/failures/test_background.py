@@ -5,8 +5,8 @@ from contextlib import suppress
 from datetime import timedelta
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER, Orders
-from pairing import POLICIES, paired
 
 from durable_core import Failed, Finished, Retry
 from durable_flow import workflow
@@ -60,7 +60,7 @@ def with_reminder(shop, way=plainly):
     return order
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("is_plain", [False, True], ids=["async", "def"]),
     pytest.mark.parametrize(
         "way", [plainly, through_gather, through_with, through_each, as_another_error]

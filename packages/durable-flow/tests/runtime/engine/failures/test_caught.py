@@ -5,8 +5,8 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from datetime import timedelta
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER, Orders, dismissed
-from pairing import POLICIES, paired
 
 from durable_conformance.testing import one_pass, replay
 from durable_core import Cancelled, Failed, Finished, GiveUp, Retry, StepFailed, keys
@@ -82,7 +82,7 @@ async def by_group(branches):
             group.create_task(branch)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("join", [by_gather, by_nested_gather, by_group]),
     pytest.mark.parametrize("cleanup", [[], ["release"]]),
     POLICIES,
@@ -144,7 +144,7 @@ async def test_a_handler_for_other_exceptions_does_not_make_a_background_failure
     assert await shop.run(order, ship=1) == Finished("ship")
 
 
-@paired(pytest.mark.parametrize("sign", ["wait", "event"]), POLICIES)
+@in_turn(pytest.mark.parametrize("sign", ["wait", "event"]), POLICIES)
 async def test_a_branch_may_learn_of_the_exception_without_getting_it(shop, sign):
     """RUN-CAUGHT: then it is recorded too."""
 
@@ -306,7 +306,7 @@ CLEANUPS = pytest.mark.parametrize(
 )
 
 
-@paired(CLEANUPS, POLICIES)
+@in_turn(CLEANUPS, POLICIES)
 async def test_cleanup_waits_for_the_retry(shop, block):
     """RUN-CAUGHT-CLEANUP: the workflow recovers."""
     assert await shop.run(lambda run: block(shop, run), ship=2) == Finished(None)
@@ -322,7 +322,7 @@ async def test_cleanup_in_an_eager_task_waits_for_the_retry(block):
     assert shop.done == ["ship", "release"]
 
 
-@paired(CLEANUPS, POLICIES)
+@in_turn(CLEANUPS, POLICIES)
 async def test_cleanup_runs_after_the_last_attempt(shop, block):
     """RUN-CAUGHT-CLEANUP: and no attempt follows it."""
     ended = await shop.run(lambda run: block(shop, run), ship=3)
@@ -338,7 +338,7 @@ async def test_a_cleanup_that_fails_after_the_last_attempt_is_retried_alone(shop
     assert (shop.done, shop.tried["ship"]) == (["release"], 3)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize(
         "block", [in_finally, in_exit, in_cancelled_sibling, shielded, with_each]
     ),
@@ -494,7 +494,7 @@ COMPENSATIONS = pytest.mark.parametrize(
 )
 
 
-@paired(COMPENSATIONS, POLICIES)
+@in_turn(COMPENSATIONS, POLICIES)
 async def test_a_workflow_that_compensates_and_raises_is_not_retried(shop, block):
     """RUN-CAUGHT-FINAL: the reason names `retry=`, and a forced retry runs the step again."""
     ended = await shop.run(lambda run: block(shop, run), ship=1)

@@ -4,8 +4,8 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from combining import in_turn
 from orders import Orders
-from pairing import paired
 from shop import HOUR, Shop
 from timed_orders import TimedOrders
 from timed_world import in_virtual_time
@@ -60,7 +60,7 @@ async def by_future(release):
     return asyncio.create_task(serve()), clean_up
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("delegate", [by_queue, by_future]),
     pytest.mark.parametrize(
         ("ending", "log"),

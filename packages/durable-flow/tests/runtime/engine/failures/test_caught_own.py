@@ -1,8 +1,8 @@
 """An exception that the workflow raises itself postpones no cleanup, which a retry has to reach."""
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import ORDER, Orders
-from pairing import POLICIES, paired
 
 from durable_core import Failed, Finished, GiveUp
 from durable_flow import workflow
@@ -66,7 +66,7 @@ async def test_cleanup_runs_in_the_first_attempt(shop, make_order):
     assert list(await shop.records()) == ["input", "reserve", *cleanup]
 
 
-@paired(pytest.mark.parametrize("reports", [False, True], ids=["finally", "except"]), POLICIES)
+@in_turn(pytest.mark.parametrize("reports", [False, True], ids=["finally", "except"]), POLICIES)
 async def test_the_workflow_goes_on_only_by_force_after_its_calls(shop, make_order, reports):
     order = make_order(shop, [ValueError("out of stock")], reports=reports)
     assert await shop.run(order) is None

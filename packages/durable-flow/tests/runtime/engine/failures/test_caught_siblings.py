@@ -5,8 +5,8 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
 import anyio
 import pytest
+from combining import in_turn
 from orders import HOUR, ORDER, Orders
-from pairing import paired
 from timed_orders import TimedOrders
 from timed_world import in_virtual_time
 
@@ -148,7 +148,7 @@ def beside_a_slow_group(shop, open_group, is_member):
     return order
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("is_member", [True, False], ids=["in a task", "in the block"]),
     pytest.mark.parametrize("open_group", [asyncio_group, anyio_group, subclass_in_a_stack]),
 )

@@ -4,7 +4,7 @@ import asyncio
 from datetime import timedelta
 
 import pytest
-from pairing import POLICIES, paired
+from combining import POLICIES, in_turn
 from shop import HOUR, Shop
 
 from durable_core import Failed, Finished, NotParsed, Retry
@@ -57,7 +57,7 @@ async def test_a_cleanup_runs_at_a_cancellation():
     assert shop.log == ["released"]
 
 
-@paired(pytest.mark.parametrize("has_sibling", [False, True]), POLICIES)
+@in_turn(pytest.mark.parametrize("has_sibling", [False, True]), POLICIES)
 async def test_a_corrected_signal_does_not_undo_a_rejection(has_sibling, policy):
     """RUN-CAUGHT-SIGNAL: each replay raises the same error."""
 

@@ -4,8 +4,8 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER, Orders
-from pairing import POLICIES, paired
 
 from durable_core import Failed, Finished
 from durable_flow import workflow
@@ -76,7 +76,7 @@ def shipments(shop):
     return [what for what in shop.done if not what.startswith("letter")]
 
 
-@paired(WAYS, POLICIES)
+@in_turn(WAYS, POLICIES)
 async def test_the_workflow_recovers(shop, way):
     """RUN-CAUGHT-UNREAD"""
     assert await shop.run(with_background(shop, way), attempts=4, ship=2) == Finished(None)
@@ -95,7 +95,7 @@ async def test_a_plain_function_recovers_too(way):
     assert await shop.run(order, ship=1) == Finished(None)
 
 
-@paired(WAYS, POLICIES)
+@in_turn(WAYS, POLICIES)
 async def test_the_workflow_goes_on_after_the_last_attempt(shop, way):
     """RUN-CAUGHT-UNREAD: until it reads the exception."""
     ended = await shop.run(with_background(shop, way), ship=99)
@@ -146,7 +146,7 @@ async def test_background_tasks_at_one_semaphore_recover(shop):
     assert await shop.run(order, b=1) == Finished([*"abc"])
 
 
-@paired(pytest.mark.parametrize(("outages", "done"), [(1, ["ship"]), (99, ["refund"])]), POLICIES)
+@in_turn(pytest.mark.parametrize(("outages", "done"), [(1, ["ship"]), (99, ["refund"])]), POLICIES)
 async def test_nothing_follows_from_a_variable_that_the_task_has_set(shop, outages, done):
     """RUN-CAUGHT-UNREAD: until the exception is recorded."""
 
@@ -173,7 +173,7 @@ async def test_nothing_follows_from_a_variable_that_the_task_has_set(shop, outag
     assert shipments(shop) == done
 
 
-@paired(pytest.mark.parametrize("kind", [set, list]), POLICIES)
+@in_turn(pytest.mark.parametrize("kind", [set, list]), POLICIES)
 async def test_a_task_that_only_leaves_its_collection_holds_back_nothing(shop, kind):
     """RUN-CAUGHT-UNREAD: that is how asyncio's manual keeps a task that nobody awaits."""
 
@@ -215,7 +215,7 @@ async def test_a_failure_that_is_handled_after_a_wait_needs_no_retry(shop, is_pl
     assert shipments(shop) == ["refund"]
 
 
-@paired(pytest.mark.parametrize("outages", [1, 99]), POLICIES)
+@in_turn(pytest.mark.parametrize("outages", [1, 99]), POLICIES)
 async def test_what_follows_from_a_wait_that_has_returned_stays_true(shop, outages):
     """RUN-CAUGHT-UNREAD: although nobody reads the exception, no order is refunded and shipped."""
 

@@ -6,9 +6,9 @@ from itertools import count
 
 import pytest
 from collecting import LATER, ONCE, Shop, has_failed, raise_first, receipt, refunding
+from combining import POLICIES, in_turn
 from killing import World
 from orders import HOUR, ORDER, dismissed
-from pairing import POLICIES, paired
 
 from durable_core import Cancelled, Failed, Finished, StepFailed, Suspended
 from durable_flow import workflow
@@ -54,7 +54,7 @@ async def collected_in_group(*branches):
     await in_group(raise_first(*branches))
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("failure", FAILURES), pytest.mark.parametrize("wait", WAITS), POLICIES
 )
 async def test_the_waiting_branch_ends_first(shop, failure, wait):
@@ -65,7 +65,7 @@ async def test_the_waiting_branch_ends_first(shop, failure, wait):
     assert (shop.tried["ship"], shop.tried["invoice"]) == (1, 1)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("collect", [raise_first, raise_all, after_wait, collected_in_group]),
     pytest.mark.parametrize("is_def", [False, True]),
 )
@@ -90,7 +90,7 @@ async def test_each_way_to_collect_waits_and_logs_it_once(collect, is_def, caplo
     assert caplog.text.count("'ship' has failed, and the workflow first waits for") == 1
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("wait", WAITS),
     pytest.mark.parametrize("is_cancelled", [False, True]),
     POLICIES,
@@ -111,7 +111,7 @@ async def test_it_waits_for_a_branch_and_for_a_signal_beside_it(shop, wait, is_c
     assert ("refund" in shop.done) is is_refunded
 
 
-@paired(pytest.mark.parametrize("failure", FAILURES), POLICIES)
+@in_turn(pytest.mark.parametrize("failure", FAILURES), POLICIES)
 async def test_a_cancellation_ends_the_wait_for_a_signal_that_never_comes(shop, failure):
     """RUN-COLLECTED-CANCEL"""
     order = refunding(shop, failure, receipt)
@@ -136,7 +136,7 @@ async def test_it_waits_for_a_signal_and_not_for_a_task_in_the_background(caplog
     assert has_failed(await shop.work(order))
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("failure", FAILURES),
     pytest.mark.parametrize("is_cancelled", [False, True]),
     POLICIES,
@@ -195,7 +195,7 @@ async def test_the_form_in_the_warning_ends_a_poll_and_compensates_once(is_cance
     assert shop.done == ["pay back"]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("failure", [Shop.declared, Shop.failed_child]),
     pytest.mark.parametrize("join", [asyncio.gather, in_group, first_exception]),
 )
@@ -218,7 +218,7 @@ async def test_twin_a_failure_that_is_not_collected_does_not_wait(failure, join)
     assert has_failed(await shop.work(order, hours=1))
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("failure", FAILURES),
     pytest.mark.parametrize("wait", WAITS),
     pytest.mark.parametrize("has_ended", [False, True]),
@@ -284,7 +284,7 @@ async def test_cancel_keeps_the_retry_of_a_cleanup_in_another_branch(shop):
     assert shop.done == ["rent", "connect", "refund"]
 
 
-@paired(pytest.mark.parametrize("failure", REVIVABLE), pytest.mark.parametrize("wait", WAITS))
+@in_turn(pytest.mark.parametrize("failure", REVIVABLE), pytest.mark.parametrize("wait", WAITS))
 async def test_twin_reviving_runs_the_failed_call_again(failure, wait):
     """RUN-COLLECTED-CANCEL"""
     shop = Shop(None)
@@ -297,7 +297,7 @@ async def test_twin_reviving_runs_the_failed_call_again(failure, wait):
 
 
 @pytest.mark.parametrize("in_task", [False, True])
-@paired(pytest.mark.parametrize("is_cancelled", [False, True]), POLICIES)
+@in_turn(pytest.mark.parametrize("is_cancelled", [False, True]), POLICIES)
 async def test_twin_a_compensated_failure_is_not_compensated_again(shop, in_task, is_cancelled):
     """RUN-COLLECTED-CANCEL: nor is the step revived."""
 
@@ -321,7 +321,7 @@ async def test_twin_a_compensated_failure_is_not_compensated_again(shop, in_task
     assert [step for step in shop.done if step != "invoice"] == ["pay back"]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("failure", REVIVABLE),
     pytest.mark.parametrize("learns_by", ["task", "both tasks", "event"]),
 )
@@ -411,7 +411,7 @@ async def test_the_next_branch_at_a_semaphore_compensates_nothing():
     assert shop.done == ["refund"]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("collect", [raise_first, raise_all]),
     pytest.mark.parametrize("outages", [0, 1, 2]),
     POLICIES,

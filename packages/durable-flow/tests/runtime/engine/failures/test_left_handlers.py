@@ -6,9 +6,9 @@ from contextlib import suppress
 from itertools import count
 
 import pytest
+from combining import in_turn
 from killing import World
 from orders import HOUR, ORDER, Orders
-from pairing import paired
 from timed_world import in_virtual_time
 
 from durable_conformance.testing import crash_everywhere
@@ -250,7 +250,7 @@ async def wait_and_fix(shop, order):
     return await shop.held()
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("is_handler_left", [False, True]),
     pytest.mark.parametrize("form", [without_policy, in_task, in_each, beside_a_wait]),
 )

@@ -5,8 +5,8 @@ from contextlib import suppress
 from types import FunctionType
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, Orders
-from pairing import POLICIES, paired
 from wrapping import read_exception, report_failures
 
 from durable_core import Finished
@@ -82,7 +82,7 @@ async def assert_retried(policy, begin):
     assert shop.tried["invoice"] == 2
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize(
         "begin",
         [
@@ -104,7 +104,7 @@ def report_eagerly(loop, coroutine, **options):
     return report_failures(loop, coroutine, **{**options, "eager_start": True})
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("begin", [in_a_task, in_a_task_of_a_task, behind_a_shield]),
     pytest.mark.parametrize(
         "factory",

@@ -5,9 +5,9 @@ from contextlib import suppress
 from itertools import count
 
 import pytest
+from combining import POLICIES, in_turn
 from killing import World
 from orders import HOUR, ORDER, Orders
-from pairing import POLICIES, paired
 
 from durable_core import Cancelled, Failed, Finished, GiveUp, Retry, RetryRefused, StepFailed
 from durable_core.errors import Misconfigured
@@ -77,7 +77,7 @@ async def force(shop, order):
 # A call has failed
 
 
-@paired(FAILURES, POLICIES)
+@in_turn(FAILURES, POLICIES)
 async def test_a_retry_does_not_ship_a_refunded_order(shop, failure):
     """RUN-RETRY-FOLLOWED"""
     order = handling(shop, failure)
@@ -91,7 +91,7 @@ async def test_a_retry_does_not_ship_a_refunded_order(shop, failure):
     assert shop.done == ["refund"]
 
 
-@paired(FAILURES, POLICIES)
+@in_turn(FAILURES, POLICIES)
 async def test_a_forced_retry_runs_the_call_again_and_counts_once(shop, failure):
     """RUN-RETRY-FORCE"""
     order = handling(shop, failure)
@@ -103,7 +103,7 @@ async def test_a_forced_retry_runs_the_call_again_and_counts_once(shop, failure)
     assert shop.done == ["refund", "ship"]
 
 
-@paired(FAILURES, POLICIES)
+@in_turn(FAILURES, POLICIES)
 async def test_a_retry_runs_a_call_that_no_step_has_followed(shop, failure):
     """RUN-RETRY-FOLLOWED"""
 
@@ -119,7 +119,7 @@ async def test_a_retry_runs_a_call_that_no_step_has_followed(shop, failure):
     assert shop.done == ["ship"]
 
 
-@paired(pytest.mark.parametrize("kind", ["child", "each"]), POLICIES)
+@in_turn(pytest.mark.parametrize("kind", ["child", "each"]), POLICIES)
 async def test_a_child_or_an_each_counts_as_a_step_does(shop, kind):
     """RUN-RETRY-FOLLOWED"""
 
@@ -154,7 +154,7 @@ async def test_a_refund_in_a_def_workflow_counts_also_when_it_is_replayed(shop):
     assert shop.done == ["refund"]
 
 
-@paired(pytest.mark.parametrize("value", ["false", "", None]), POLICIES)
+@in_turn(pytest.mark.parametrize("value", ["false", "", None]), POLICIES)
 async def test_force_and_dismiss_take_only_a_bool(shop, value):
     order = handling(shop, exhausted)
     ended = await shop.run(order, ship=1)
@@ -279,7 +279,7 @@ async def test_a_stored_failure_that_has_reopened_a_parallel_call_is_refused_too
     assert await revive(shop.store, ORDER, force=is_followed)
 
 
-@paired(pytest.mark.parametrize("failure", [without_policy, exhausted, given_up]), POLICIES)
+@in_turn(pytest.mark.parametrize("failure", [without_policy, exhausted, given_up]), POLICIES)
 async def test_force_does_not_reopen_an_undone_saga(shop, failure):
     """RUN-RETRY-FORCE"""
 
@@ -360,7 +360,7 @@ def with_bug(shop, addresses, refund=None):
     return order
 
 
-@paired(pytest.mark.parametrize("form", ["direct", "in a task", "before a sleep"]), POLICIES)
+@in_turn(pytest.mark.parametrize("form", ["direct", "in a task", "before a sleep"]), POLICIES)
 async def test_a_fixed_bug_does_not_ship_what_finally_has_refunded(shop, form):
     """RUN-RETRY-HANDLER"""
 

@@ -5,8 +5,8 @@ from contextlib import suppress
 from datetime import timedelta
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, Orders, cancelled
-from pairing import POLICIES, paired
 
 from durable_core import Finished, Retry
 from durable_core.errors import DuplicateStep
@@ -93,7 +93,7 @@ async def sequence(shop, run):
     await shop.steps(run, "a", "b")
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("shape", [two_steps, three_steps, helpers, nested, other_calls]),
     pytest.mark.parametrize(
         ("a", "b", "slow"),
@@ -111,7 +111,7 @@ async def test_every_pass_leaves_the_loop_alike(shop, shape, a, b, slow):
     assert len(shop.done) == len(set(shop.done))
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("shape", [sequence, task_group]),
     pytest.mark.parametrize(("a", "b"), [(1, 2), (2, 1), (2, 2)]),
     POLICIES,
@@ -124,7 +124,7 @@ async def test_a_replay_has_no_round_left_if_several_steps_have_used_them_up(sho
     assert "b" not in shop.done
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize(("shape", "a", "b"), [(two_steps, ALWAYS, 0), (task_group, 2, 2)]),
     POLICIES,
 )
@@ -136,7 +136,7 @@ async def test_eager_tasks_leave_the_loop_alike(shop, shape, a, b):
     assert await shop.run(shop.order(shape), a=a, b=b) == Finished(False)
 
 
-@paired(pytest.mark.parametrize("shape", [two_steps, helpers]), POLICIES)
+@in_turn(pytest.mark.parametrize("shape", [two_steps, helpers]), POLICIES)
 async def test_the_creator_of_the_tasks_may_repeat_their_calls(shop, shape):
     """RUN-STEP-NAME: the exception of "mail" has that of "a" recorded, which a replay raises."""
 
@@ -153,7 +153,7 @@ async def test_the_creator_of_the_tasks_may_repeat_their_calls(shop, shape):
     assert len(shop.done) == len(set(shop.done))
 
 
-@paired(pytest.mark.parametrize("a", [2, ALWAYS]), POLICIES)
+@in_turn(pytest.mark.parametrize("a", [2, ALWAYS]), POLICIES)
 async def test_a_loop_around_a_group_may_sleep_between_its_rounds(shop, a):
     """RUN-CAUGHT: in a replay, the group cancels "b" just after the timer has fired."""
 
@@ -221,7 +221,7 @@ async def test_twin_two_tasks_of_one_round_may_not_share_a_name(shop):
 
 
 @pytest.mark.parametrize("hours", [1, 3])
-@paired(
+@in_turn(
     pytest.mark.parametrize("begin", [asyncio.create_task, lambda coroutine: coroutine]), POLICIES
 )
 async def test_an_unrelated_failure_lets_no_two_tasks_share_a_name(shop, begin, hours):

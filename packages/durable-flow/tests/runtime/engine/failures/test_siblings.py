@@ -5,9 +5,9 @@ from contextlib import suppress
 from itertools import count
 
 import pytest
+from combining import POLICIES, in_turn
 from killing import World
 from orders import HOUR, ORDER, Orders
-from pairing import POLICIES, paired
 
 from durable_core import Failed, Finished, GiveUp, Retry
 from durable_flow import workflow
@@ -44,7 +44,7 @@ def shop(policy):
 
 
 @pytest.mark.parametrize("outages", [0, 1])
-@paired(pytest.mark.parametrize("is_def", [False, True]), POLICIES)
+@in_turn(pytest.mark.parametrize("is_def", [False, True]), POLICIES)
 async def test_the_cleanup_runs_before_give_up_ends_the_workflow(shop, outages, is_def):
     """RUN-SIBLING-CLEANUP"""
 
@@ -79,7 +79,7 @@ async def test_fixed_code_does_not_go_on_after_the_cleanup(shop):
     assert "is held at 'give back van'" in await shop.held()
 
 
-@paired(pytest.mark.parametrize("hours", [1, 12], ids=["waiting", "failed"]), POLICIES)
+@in_turn(pytest.mark.parametrize("hours", [1, 12], ids=["waiting", "failed"]), POLICIES)
 async def test_twin_a_cancellation_cleans_up_once(shop, hours):
     """RUN-SIBLING-CLEANUP"""
     await start(shop.store, ORDER)
@@ -107,7 +107,7 @@ async def test_give_up_may_follow_the_exception_of_a_step(shop):
 
 
 @pytest.mark.parametrize("outages", [0, 1])
-@paired(pytest.mark.parametrize("is_cancelled", [False, True]), POLICIES)
+@in_turn(pytest.mark.parametrize("is_cancelled", [False, True]), POLICIES)
 async def test_after_a_bug_it_is_left_to_a_cancellation_or_a_retry(shop, is_cancelled, outages):
     """RUN-SIBLING-CLEANUP"""
     shop.error = KeyError
@@ -159,7 +159,7 @@ async def test_twin_a_shielded_loop_goes_on_and_does_not_hold_up_the_failure(sho
     assert sorted(shop.done) == ["give back van", "renew 0", "rent van"]
 
 
-@paired(pytest.mark.parametrize("has_cleanup", [False, True]), POLICIES)
+@in_turn(pytest.mark.parametrize("has_cleanup", [False, True]), POLICIES)
 async def test_twin_a_child_beside_the_failure_keeps_running(shop, has_cleanup):
     """RUN-SIBLING-CLEANUP"""
 

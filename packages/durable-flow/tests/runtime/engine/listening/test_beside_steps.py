@@ -7,7 +7,7 @@ from contextlib import suppress
 from datetime import timedelta
 
 import pytest
-from pairing import paired
+from combining import in_turn
 from timed_world import (
     CACHES,
     OTHERS,
@@ -35,7 +35,7 @@ from probe import Held
 HOUR = timedelta(hours=1)
 
 
-@paired(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("way", WAYS))
+@in_turn(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("way", WAYS))
 @in_virtual_time
 async def test_what_is_sent_ends_its_wait_beside_a_step(monkeypatch, way, cache):
     """RUN-SUSPEND-LISTEN"""
@@ -163,7 +163,7 @@ RACES = {
 }
 
 
-@paired(pytest.mark.parametrize("timer", RACES), pytest.mark.parametrize("way", WAYS))
+@in_turn(pytest.mark.parametrize("timer", RACES), pytest.mark.parametrize("way", WAYS))
 @in_virtual_time
 async def test_what_was_stored_before_a_timer_was_due_wins(monkeypatch, way, timer):
     """RUN-LISTEN-TIMER: although no poll has come in between."""
@@ -252,7 +252,7 @@ async def test_the_earlier_of_two_events_wins_a_race(monkeypatch, sent_first, te
         assert await world.result() == Finished(1 if sent_first == "signal" else 2)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("fails_again", [False, True]),
     pytest.mark.parametrize("timer", [None, "sleep", "asyncio.sleep"]),
 )
@@ -297,7 +297,7 @@ async def test_the_end_of_a_revived_child_is_heard_beside_a_step(monkeypatch, ti
         assert await replay(world.store, W, body)
 
 
-@paired(pytest.mark.parametrize("can_search", [True, False]), pytest.mark.parametrize("way", WAYS))
+@in_turn(pytest.mark.parametrize("can_search", [True, False]), pytest.mark.parametrize("way", WAYS))
 @in_virtual_time
 async def test_many_waits_cost_few_calls(monkeypatch, tune, way, can_search):
     """RUN-LISTEN-COST: and each still gets its news, by a search or in its turn."""

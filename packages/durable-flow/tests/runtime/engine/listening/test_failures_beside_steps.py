@@ -5,7 +5,7 @@ from contextlib import suppress
 
 import anyio
 import pytest
-from pairing import paired
+from combining import in_turn
 from timed_orders import TimedOrders
 from timed_world import (
     CACHES,
@@ -167,7 +167,7 @@ async def test_a_failure_that_is_handled_beside_a_step_does_not_wait(handle):
     assert shop.ended["alert"] < 2.1
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("remedy", [None, "await", "cancel"]),
     pytest.mark.parametrize("after_a_throw", [False, True]),
 )

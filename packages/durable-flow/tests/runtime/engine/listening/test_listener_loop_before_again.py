@@ -4,7 +4,7 @@ import asyncio
 from itertools import count
 
 import pytest
-from pairing import paired
+from combining import in_turn
 from timed_world import CACHES, W, World, in_virtual_time, line_marked, seconds, take, until
 
 from durable_core import Finished
@@ -71,7 +71,7 @@ async def meter(monkeypatch, *, between=nothing, then=nothing, cache=None):
         assert await world.result() == Finished("next")
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("cache", CACHES),
     pytest.mark.parametrize("between", [nothing, read_clock, pause]),
 )

@@ -4,7 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
-from pairing import paired
+from combining import in_turn
 from timed_world import CACHES, WAYS, W, World, answered, in_virtual_time, seconds, take, until
 from wrapping import wrap_and_report, wrap_eagerly, wrap_in_proxy
 
@@ -28,7 +28,7 @@ async def mails(run, is_stopped):
     return Again(batch + 1) if batch < 2 else "never stopped"
 
 
-@paired(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("way", WAITS))
+@in_turn(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("way", WAITS))
 @pytest.mark.parametrize("cancels", [False, True])
 @in_virtual_time
 async def test_a_stop_during_the_last_step_reaches_the_next_iteration(
@@ -55,7 +55,7 @@ async def test_a_stop_during_the_last_step_reaches_the_next_iteration(
 FACTORIES = [wrap_and_report, wrap_in_proxy, asyncio.eager_task_factory, wrap_eagerly]
 
 
-@paired(pytest.mark.parametrize("factory", FACTORIES), pytest.mark.parametrize("way", WAITS))
+@in_turn(pytest.mark.parametrize("factory", FACTORIES), pytest.mark.parametrize("way", WAITS))
 @in_virtual_time
 async def test_it_does_so_under_a_task_factory(monkeypatch, caplog, way, factory):
     """RUN-SIGNAL-UNSEEN, RUN-LOOP"""
@@ -97,7 +97,7 @@ async def by_gather(task):
     return bool(await asyncio.gather(task))
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize(
         "look", [by_await, by_done, by_result_after_cancel, by_wait, by_gather]
     ),
@@ -179,7 +179,7 @@ async def with_cleanup(run):
     return ended
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("moment", [2.5, 4.5]),
     pytest.mark.parametrize("body", [with_listener, with_task_group, with_cleanup]),
 )

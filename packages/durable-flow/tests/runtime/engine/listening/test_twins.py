@@ -4,7 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
-from pairing import paired
+from combining import in_turn
 from timed_world import (
     CACHES,
     OTHERS,
@@ -35,7 +35,7 @@ def noting(log):
     return work
 
 
-@paired(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("way", WAYS))
+@in_turn(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("way", WAYS))
 @in_virtual_time
 async def test_a_step_beside_a_wait_runs_once_and_to_its_end(monkeypatch, way, cache):
     wait, deliver = WAYS[way]
@@ -70,7 +70,7 @@ async def test_a_signal_does_not_interrupt_a_step_that_may_run_only_once(monkeyp
     assert log == ["began", "ended"]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("is_corrected", [False, True])
 )
 @in_virtual_time
@@ -95,7 +95,7 @@ async def test_a_mistyped_signal_does_not_interrupt_a_step(monkeypatch, is_corre
     assert log == ["began", "ended"]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("way", ["signal", "message"]),
     pytest.mark.parametrize("duration", [0.48, 0.5, 0.52, 0.54, 0.56, 0.58, 0.6]),
 )

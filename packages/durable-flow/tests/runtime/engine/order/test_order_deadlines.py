@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import anyio
 import pytest
-from pairing import paired
+from combining import in_turn
 from shop import HOUR, SECOND, Shop
 
 from durable_core import Cancelled, Failed, Finished, Retry
@@ -116,7 +116,7 @@ async def test_a_timeout_around_a_wait_fires_at_its_deadline(limited):
     assert await order.end() == Finished("late")
 
 
-@paired(every_form, pytest.mark.parametrize("outage", [timedelta(0), DAY]))
+@in_turn(every_form, pytest.mark.parametrize("outage", [timedelta(0), DAY]))
 async def test_a_signal_in_time_wins(limited, outage):
     order = await Order().begin(lambda run: limited(run.awaiting("paid", str)))
     await order.signal("paid", "paid")
@@ -124,7 +124,7 @@ async def test_a_signal_in_time_wins(limited, outage):
     assert await order.end() == Finished("paid")
 
 
-@paired(
+@in_turn(
     every_form,
     pytest.mark.parametrize(("sleep", "outcome"), [(HOUR / 2, None), (2 * HOUR, "late")]),
 )
@@ -202,7 +202,7 @@ async def test_a_timeout_at_an_own_queue_fires_also_after_a_long_silence(idle_ro
     assert await order.end() == Finished("abc")
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("limited", [by_timeout, by_wait_for, by_anyio, by_wait]),
     pytest.mark.parametrize("event", [None, "signal", "cancel"]),
 )
@@ -326,7 +326,7 @@ async def from_inbox(run):
     return (await run.receive("ask", str, after=None))[0].value
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("ask", [from_child, from_other, from_inbox]),
     pytest.mark.parametrize("outcome", ["offer", "late"]),
 )
@@ -552,7 +552,7 @@ async def test_twin_a_long_wait_still_waits_for_a_thread():
     assert (await Order().begin(decide)).log == ["done"]
 
 
-@paired(every_form, pytest.mark.parametrize("is_woken", [False, True]))
+@in_turn(every_form, pytest.mark.parametrize("is_woken", [False, True]))
 async def test_a_repeated_timeout_around_each_keeps_its_deadline(limited, is_woken):
     """RUN-SUSPEND-TIMED: although a replay counts the timers in another way."""
 

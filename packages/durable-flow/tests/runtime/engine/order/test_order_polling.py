@@ -4,7 +4,7 @@ import asyncio
 from datetime import timedelta
 
 import pytest
-from pairing import paired
+from combining import in_turn
 
 from durable_core import Completed
 from probe import Effect, Held
@@ -40,7 +40,7 @@ async def poll(run, task, pause, report):
     return "it polls forever"
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("pause", [by_wait, by_sleep, by_steps_alone]),
     pytest.mark.parametrize("between", ["a step", "a timer"]),
 )

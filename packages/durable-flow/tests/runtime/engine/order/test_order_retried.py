@@ -4,8 +4,8 @@ import asyncio
 import time
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER, Orders
-from pairing import POLICIES, paired
 from timed_world import in_virtual_time
 
 from durable_core import Cancelled, Failed, Finished, Retry, RetryRefused
@@ -64,7 +64,7 @@ def bookings(shop):
     return [action for action in shop.done if action.startswith("book")]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("quote", [in_a_step, in_an_each, in_a_transaction, before_a_timer]),
     pytest.mark.parametrize("failures", [1, 2]),
     POLICIES,
@@ -122,7 +122,7 @@ async def test_twin_a_retry_that_is_the_first_to_succeed_stays_the_first(shop):
     assert (ended, bookings(shop)) == (Finished(["north", "south"]), ["book north"])
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("has_neighbour", [False, True]),
     pytest.mark.parametrize("otherwise", ["step", "nothing", "cancel"]),
     POLICIES,
@@ -238,7 +238,7 @@ def watched_shipment(shop, look=after_two_steps, quote=in_a_step, *, bookable=("
     return order
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("quote", [in_a_step, in_an_each, in_a_transaction]),
     pytest.mark.parametrize("failures", [1, 2]),
     POLICIES,
@@ -262,7 +262,7 @@ async def test_a_retried_task_does_not_book_after_the_workflow_has_polled_it():
     assert bookings(shop) == ["book south"]
 
 
-@paired(pytest.mark.parametrize("begins_again", [False, True]), POLICIES)
+@in_turn(pytest.mark.parametrize("begins_again", [False, True]), POLICIES)
 async def test_a_retried_task_does_not_hide_a_booking_from_the_result(shop, begins_again):
     """RUN-ORDER-KEPT"""
     shipping = watched_shipment(shop, bookable=["south"])
@@ -324,7 +324,7 @@ async def test_a_retry_does_not_book_while_the_replay_waits_for_a_thread(shop):
     assert len(bookings(shop)) == 1
 
 
-@paired(pytest.mark.parametrize("unreached", ["an early answer", "a removed step"]), POLICIES)
+@in_turn(pytest.mark.parametrize("unreached", ["an early answer", "a removed step"]), POLICIES)
 async def test_a_record_that_has_not_followed_the_failure_keeps_no_position(shop, unreached):
     """RUN-ORDER-RETRIED"""
     shipping = watched_shipment(shop, without_a_look)
@@ -342,7 +342,7 @@ async def test_a_record_that_has_not_followed_the_failure_keeps_no_position(shop
     assert bookings(shop) == ["book south"]
 
 
-@paired(pytest.mark.parametrize("pause", ["timer", "thread"]), POLICIES)
+@in_turn(pytest.mark.parametrize("pause", ["timer", "thread"]), POLICIES)
 async def test_twin_a_retried_task_goes_on_if_nobody_has_looked_at_it(shop, pause):
     async def order(run: Run):
         async def ask():

@@ -10,7 +10,7 @@ from datetime import timedelta
 
 import anyio
 import pytest
-from pairing import paired
+from combining import in_turn
 
 from durable_core import Completed, Retry, Sleeping
 from durable_core.errors import Nondeterministic
@@ -374,7 +374,7 @@ TICKS = {
 }
 
 
-@paired(pytest.mark.parametrize("loops", [1, 3]), pytest.mark.parametrize("tick", TICKS))
+@in_turn(pytest.mark.parametrize("loops", [1, 3]), pytest.mark.parametrize("tick", TICKS))
 async def test_a_loop_that_polls_leaves_a_small_record_and_counts_the_same(probe, loops, tick):
     """RUN-ORDER-TICKS"""
     await probe.advance(polling(loops, 1e-9, 600, TICKS[tick]))

@@ -4,9 +4,9 @@ import asyncio
 from datetime import timedelta
 
 import pytest
+from combining import in_turn
 from lossy import LossyStore
 from orders import ORDER
-from pairing import paired
 
 from durable_core import Finished, Retry
 from durable_core.contract import Start
@@ -129,7 +129,7 @@ def lose_link(store, monkeypatch, *, is_seen=True, sets_parent_back=True):
 
 
 @pytest.mark.parametrize("sets_parent_back", [True, False])
-@paired(
+@in_turn(
     pytest.mark.parametrize("is_seen", [True, False]), pytest.mark.parametrize("queue", ["", "far"])
 )
 async def test_a_child_whose_link_is_lost_keeps_its_parent(

@@ -7,7 +7,7 @@ from contextlib import suppress
 from itertools import count, pairwise
 
 import pytest
-from pairing import paired
+from combining import in_turn
 from timed_family import ONCE, ORDER, Family, fanned_out, gathered, grouped, one_parcel, send
 from timed_world import CACHES, in_virtual_time, now, seconds
 
@@ -17,7 +17,7 @@ from durable_flow.runtime import cancel, delete, revive, status
 COUNTED = Retry(attempts=1, count_lost=True)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("cache", CACHES, ids=["replayed", "cached"]),
     pytest.mark.parametrize("levels", [2, 3]),
     pytest.mark.parametrize("body", [gathered, grouped, fanned_out]),
@@ -34,7 +34,9 @@ async def test_the_refund_follows_the_steps_of_revived_children(body, levels, ca
 
 
 @pytest.mark.parametrize("levels", [2, 3])
-@paired(pytest.mark.parametrize("item", "ab"), pytest.mark.parametrize("body", [grouped, gathered]))
+@in_turn(
+    pytest.mark.parametrize("item", "ab"), pytest.mark.parametrize("body", [grouped, gathered])
+)
 @in_virtual_time
 async def test_the_refund_follows_a_sibling_that_was_retried_by_its_id(body, item, levels):
     """RUN-CANCEL-FAMILY"""
@@ -474,7 +476,7 @@ async def fail_in_the_cleanup(family):
     family.down.remove("ship a")
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("is_split", [False, True]),
     pytest.mark.parametrize("cleanup", [one_parcel, shielded, grouped, fanned_out, many]),
 )
@@ -520,7 +522,7 @@ async def test_twin_a_child_that_is_given_up_while_it_runs_gives_its_result():
     assert family.done == ["ship a", "mail"]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("is_split", [False, True]),
     pytest.mark.parametrize(
         ("retry", "attempts"), [(COUNTED, 1), (ONCE, 2)], ids=["counted", "twin"]

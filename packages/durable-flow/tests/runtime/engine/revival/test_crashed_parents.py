@@ -1,8 +1,8 @@
 """A crash of a parent revives no child that has cleaned up."""
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER
-from pairing import POLICIES, paired
 from refunds import Refunds, replace_lowest
 from shipments import COUNTED, ONCE, SHIPMENT
 
@@ -29,7 +29,7 @@ def shop(request, monkeypatch, policy):
     return shop
 
 
-@paired(SHOPS, POLICIES)
+@in_turn(SHOPS, POLICIES)
 async def test_a_crash_at_the_failure_ships_nothing_that_a_child_has_refunded(shop):
     """RUN-REVIVED-CRASH"""
     await shop.crash_as_the_order_fails()
@@ -38,7 +38,7 @@ async def test_a_crash_at_the_failure_ships_nothing_that_a_child_has_refunded(sh
     assert await shop.revive(ORDER) == DONE
 
 
-@paired(SHOPS, POLICIES)
+@in_turn(SHOPS, POLICIES)
 async def test_a_crash_revives_no_child_that_only_a_later_pass_reaches(shop):
     """RUN-REVIVED-CRASH"""
 
@@ -59,7 +59,7 @@ async def test_a_crash_revives_no_child_that_only_a_later_pass_reaches(shop):
     assert shop.done == ["refund", "post"]
 
 
-@paired(SHOPS, POLICIES)
+@in_turn(SHOPS, POLICIES)
 async def test_a_crash_repeats_no_counted_step_of_a_child_that_was_retried_meanwhile(shop):
     """RUN-REVIVED-CRASH"""
 
@@ -75,7 +75,7 @@ async def test_a_crash_repeats_no_counted_step_of_a_child_that_was_retried_meanw
     assert shop.tried["pay"] == 1
 
 
-@paired(SHOPS, POLICIES)
+@in_turn(SHOPS, POLICIES)
 async def test_twin_a_revival_outlasts_a_crash_before_the_first_write(shop):
     """RUN-REVIVED-CRASH"""
     await shop.fail()
@@ -90,14 +90,14 @@ async def revive_without_a_request(shop):
     await shop.store.scheduler.make_due(ORDER, revive=True)
 
 
-@paired(SHOPS, POLICIES)
+@in_turn(SHOPS, POLICIES)
 async def test_twin_a_revival_without_a_request_reaches_such_a_child(shop):
     await shop.fail()
     await revive_without_a_request(shop)
     assert await shop.settle() == DONE
 
 
-@paired(SHOPS, POLICIES)
+@in_turn(SHOPS, POLICIES)
 async def test_twin_a_revival_without_a_request_outlasts_a_crash_if_nothing_was_cleaned_up(shop):
     replace_lowest(shop, shop.ship)
     await shop.fail()
@@ -106,7 +106,7 @@ async def test_twin_a_revival_without_a_request_outlasts_a_crash_if_nothing_was_
     assert await shop.settle(HOUR) == DONE
 
 
-@paired(SHOPS, POLICIES)
+@in_turn(SHOPS, POLICIES)
 async def test_a_child_that_has_cleaned_up_is_revived_again_after_the_stores_own_revive(shop):
     await shop.fail()
     await revive_without_a_request(shop)

@@ -5,8 +5,8 @@ from contextlib import suppress
 from functools import partial
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER
-from pairing import POLICIES, paired
 from shipments import COUNTED, ONCE, SECOND, SHIPMENT, Shipments
 
 from durable_conformance.testing import MemoryDurable
@@ -69,7 +69,7 @@ async def test_twin_a_parent_rests_after_it_stops_waiting_for_a_running_child(sh
     assert await shop.state(ORDER) == "waiting"
 
 
-@paired(pytest.mark.parametrize("end", ["finish", "fail"]), POLICIES)
+@in_turn(pytest.mark.parametrize("end", ["finish", "fail"]), POLICIES)
 async def test_twin_the_first_end_of_a_child_does_not_cut_a_backoff_short(shop, end):
     """RUN-REVIVED-WAKE"""
 
@@ -188,7 +188,7 @@ async def test_twin_a_bulk_revival_finishes_a_family_of_three_levels(shop):
     assert await shop.settle(HOUR, HOUR) == DONE
 
 
-@paired(pytest.mark.parametrize("retry", [ONCE, COUNTED]), POLICIES)
+@in_turn(pytest.mark.parametrize("retry", [ONCE, COUNTED]), POLICIES)
 async def test_twin_the_next_revival_reaches_a_child_that_was_revived_by_hand(shop, retry):
     """RUN-REVIVED-ONCE"""
 
@@ -294,7 +294,7 @@ async def test_twin_cancel_reaches_a_child_that_was_revived_by_hand(shop):
 # Failures that have waited for other branches
 
 
-@paired(pytest.mark.parametrize("retry", [ONCE, COUNTED]), POLICIES)
+@in_turn(pytest.mark.parametrize("retry", [ONCE, COUNTED]), POLICIES)
 async def test_twin_a_revival_outlasts_a_crash_before_its_first_write(shop, retry):
     """RUN-COLLECTED-CRASH"""
 
@@ -330,7 +330,7 @@ async def test_twin_a_second_cancel_retries_a_cleanup_whose_child_has_waited(sho
 
 
 @pytest.mark.parametrize("is_in_child", [False, True])
-@paired(pytest.mark.parametrize("gives_up", [False, True]), POLICIES)
+@in_turn(pytest.mark.parametrize("gives_up", [False, True]), POLICIES)
 async def test_twin_cancel_refunds_after_a_failure_that_has_waited(shop, is_in_child, gives_up):
     """RUN-COLLECTED-CRASH"""
 
@@ -363,7 +363,7 @@ async def give_up_or_refund(shop, run):
         raise
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("earlier", ["succeeded", "recorded failure", "caught in a child"]),
     POLICIES,
 )
@@ -424,7 +424,7 @@ async def test_twin_the_supplied_result_of_a_child_that_has_waited_counts(shop):
     assert shop.done == []
 
 
-@paired(pytest.mark.parametrize("deadline", [None, 9 * HOUR]), POLICIES)
+@in_turn(pytest.mark.parametrize("deadline", [None, 9 * HOUR]), POLICIES)
 async def test_twin_each_revival_reaches_a_failure_that_has_waited(shop, deadline):
     """RUN-COLLECTED-CRASH"""
     shop.functions["shipment"] = shop.ship_beside_a_sleep

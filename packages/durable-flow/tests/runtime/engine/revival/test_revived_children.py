@@ -5,8 +5,8 @@ from contextvars import Context
 from functools import partial
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import HOUR, ORDER
-from pairing import POLICIES, paired
 from shipments import COUNTED, SECOND, SHIPMENT, Shipments
 
 from durable_conformance.testing import MemoryDurable
@@ -26,7 +26,7 @@ async def refuse():
     raise ConnectionError("the store is unavailable")
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize(("end", "expected"), [("finish", Finished), ("fail", Failed)]), POLICIES
 )
 async def test_a_child_wakes_a_parent_that_has_looked_too_early(shop, end, expected):
@@ -75,7 +75,7 @@ async def test_a_parent_looks_again_if_the_wakeup_is_lost(shop):
 
 
 @pytest.mark.parametrize("ship", ["ship", "ship_counted"])
-@paired(pytest.mark.parametrize("does_child_crash", [False, True]), POLICIES)
+@in_turn(pytest.mark.parametrize("does_child_crash", [False, True]), POLICIES)
 async def test_a_parent_that_is_revived_before_its_child_has_failed_revives_it(
     shop, ship, does_child_crash
 ):
@@ -107,7 +107,7 @@ async def test_the_interval_doubles_up_to_an_hour(shop):
         await shop.settle(seconds * SECOND)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("revived", [[ORDER], [SHIPMENT, ORDER]], ids=["parent", "both"]),
     POLICIES,
 )
@@ -245,7 +245,7 @@ async def test_a_revival_keeps_its_time_on_the_way_to_a_grandchild(shop):
 
 
 @pytest.mark.parametrize("is_by_store", [False, True])
-@paired(pytest.mark.parametrize("ship_outages", [0, 1]), POLICIES)
+@in_turn(pytest.mark.parametrize("ship_outages", [0, 1]), POLICIES)
 async def test_one_revival_pays_once_although_the_parent_crashes(shop, is_by_store, ship_outages):
     """RUN-REVIVED-ONCE"""
 

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from pairing import paired
+from combining import in_turn
 from timed_world import CACHES, W, World, in_virtual_time, line_marked, seconds, take, until
 
 from durable_core import Cancelled, Failed, Finished
@@ -60,7 +60,7 @@ async def leaves_a_transaction(run):
 LEFT = [orders_twice, leaves_a_mail, leaves_a_list, leaves_a_child, leaves_a_transaction]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("cache", CACHES),
     pytest.mark.parametrize("value", [None, Again(1)]),
     pytest.mark.parametrize("work", LEFT),
@@ -84,7 +84,7 @@ async def test_nothing_begins_after_the_return(monkeypatch, work, value, cache):
     assert not await store.checkpointer.load("parcel/1")
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("is_awaited", [True, False]),
     pytest.mark.parametrize("work", [orders_twice, leaves_a_mail, leaves_a_list]),
 )
@@ -214,7 +214,7 @@ async def cleans_up_in_a_shield(run):
 UNCANCELLED = [only_finishes, only_finishes_a_list, only_reports, only_waits]
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("cache", CACHES),
     pytest.mark.parametrize(
         "branch", [*UNCANCELLED, is_cancelled, cleans_up, cleans_up_in_a_shield]

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from datetime import timedelta
 
 import pytest
-from pairing import paired
+from combining import in_turn
 
 from durable_core import Blocked, Completed
 from durable_core.errors import Fenced
@@ -39,7 +39,7 @@ async def mixed(depth: int, leaf: Branch) -> None:
         await asyncio.wait((inner,))
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("depth", [1, 3, 8, 20]),
     pytest.mark.parametrize("nest", [nested, mixed]),
 )

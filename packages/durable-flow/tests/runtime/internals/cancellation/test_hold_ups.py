@@ -1,8 +1,8 @@
 """What the engine records of the steps that hold up a cancellation."""
 
 import pytest
+from combining import POLICIES, in_turn
 from orders import ORDER, Orders
-from pairing import POLICIES, paired
 from refunding import (
     BLOCKS,
     OPTIONS,
@@ -24,7 +24,7 @@ def shop(policy):
     return Orders(policy)
 
 
-@paired(OPTIONS, BLOCKS, POLICIES)
+@in_turn(OPTIONS, BLOCKS, POLICIES)
 async def test_the_step_that_holds_it_up_and_its_giving_up_are_recorded(shop, block, options):
     """RUN-CANCEL-GIVE-UP: and the outer cleanup runs once."""
     order = refunding(shop, block, options)
@@ -72,7 +72,7 @@ async def test_a_hold_up_behind_a_finally_is_recorded_as_final(shop):
     assert shop.done == ["unlock", "other", "refund"]
 
 
-@paired(pytest.mark.parametrize("saga", [refund_in_except, refund_by_flag]), POLICIES)
+@in_turn(pytest.mark.parametrize("saga", [refund_in_except, refund_by_flag]), POLICIES)
 async def test_a_hold_up_that_was_compensated_is_recorded_as_final(shop, saga):
     """RUN-CANCEL-DEADLINE"""
 

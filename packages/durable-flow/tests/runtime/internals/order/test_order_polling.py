@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from pairing import paired
+from combining import in_turn
 
 from durable_core import Completed
 from probe import Effect
@@ -38,7 +38,7 @@ async def poll(run, task, pause, report):
     return "it polls forever"
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("pause", [by_wait, by_sleep, by_steps_alone]),
     pytest.mark.parametrize("call", ["approval", "made after the failure"]),
 )

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from pairing import paired
+from combining import in_turn
 
 from durable_core._failure_report import reason_of
 from durable_core.contract import Listed
@@ -14,7 +14,7 @@ from durable_flow.runtime.history._held import HeldAt, held_at
 RETRYING = Listed("order/1", "retrying", 1, None, None, None, None, 1, None)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("name", ["charge", 'it\'s "odd"\\', "größe\n': x"]),
     pytest.mark.parametrize("kind", [HistoryLeft, ChildAbandoned, LateStep]),
 )

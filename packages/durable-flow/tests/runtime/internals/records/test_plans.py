@@ -15,9 +15,9 @@ from uuid import UUID
 
 import pydantic
 import pytest
+from combining import in_turn
 from generated_types import Colour, Types, fingerprint
 from near_misses import STRAYS, Level, NearMisses
-from pairing import paired
 from special_classes import SPECIAL_CLASSES
 
 from durable_core import JsonCodec, NotEncodable, NotParsed, TooLarge, _log, codec
@@ -274,7 +274,7 @@ async def test_an_ordinary_result_is_checked_by_its_plan_alone(declared, value):
     assert fingerprint(read) == fingerprint(value)
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("limit", [10, 40, 60, 3_000_000]),
     pytest.mark.parametrize("is_capacity", [False, True]),
 )

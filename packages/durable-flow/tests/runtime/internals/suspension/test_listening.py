@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from datetime import timedelta
 
 import pytest
-from pairing import paired
+from combining import in_turn
 
 from durable_conformance.memory import MemoryDurable
 from durable_core import Cancelled, Finished
@@ -72,7 +72,7 @@ WAYS = {
 }
 
 
-@paired(
+@in_turn(
     pytest.mark.parametrize("cache", [None, WorkflowCache(min_records=0, defer_cleanup=True)]),
     pytest.mark.parametrize("way", WAYS),
 )
