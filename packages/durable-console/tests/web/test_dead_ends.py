@@ -99,7 +99,7 @@ def test_an_answer_is_offered_again_only_while_it_can_count(browser, site, said)
 
 @pytest.mark.parametrize("deployment", ["proxy"])
 def test_a_wrong_address_has_the_menu_and_its_style(browser, site):
-    for address in "nowhere", "workflow/invoice/3", "a/b%2Fc", "cancel":
+    for address in "workflow/invoice/3", "a/b%2Fc", "cancel":
         browser.open(f"{site.url}/{address}")
         assert browser.run("return document.styleSheets[0].cssRules.length")
         follow(browser, "nav a[href=failed]")

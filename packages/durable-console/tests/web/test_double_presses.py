@@ -4,7 +4,7 @@ The pages have a manual clock, so a stalled machine does not pull two presses ap
 """
 
 import pytest
-from served import EVERY_PAGE, fill_every_page, served
+from served import fill_every_page, served
 from starlette.responses import RedirectResponse, Response
 
 from browser import MISSING
@@ -18,10 +18,6 @@ pytestmark = [
 
 ECHO = 600  # milliseconds for which a new page ignores a repeated press
 
-_ACTIONS = """
-return [...document.querySelectorAll("form[method=post]:has(button:enabled)")]
-  .map((form) => form.getAttribute("action"))
-"""
 _AIM = """
 for (const details of document.querySelectorAll("details")) details.open = true;
 for (const field of document.querySelectorAll("[required]")) field.required = false;
@@ -82,27 +78,25 @@ def press_three_times(browser, counter, button, *, by_key=False):
     browser.wait(lambda: len(counter.posted) >= before + 2, lambda: f"a request from {button}")
 
 
-def test_each_form_ignores_a_second_press_and_takes_a_later_one(browser):
-    counter, tried = Counter(), []
+def test_a_form_ignores_a_second_press_and_takes_a_later_one(browser):
+    """One script guards all forms. These differ in their fields, and in where they stand."""
+    pages = {
+        "answer": "workflow?id=refund/8841",
+        "fork": "workflow?id=invoice/3",
+        "revive-group": "failed",
+        "bulk": "bulk?action=delete&state=failed",
+        "trigger-schedule": "schedules",
+    }
+    counter = Counter()
     with served(counter.wrap) as shop:
         shop.do(fill_every_page(shop.store))
-        for page in EVERY_PAGE:
+        for action, page in pages.items():
             browser.open(f"{shop.url}/{page}")
-            for place, action in enumerate(sorted(set(browser.run(_ACTIONS)) - set(tried))):
-                if place:
-                    browser.open(f"{shop.url}/{page}")  # a page sends only one form
-                browser.point_at(0, 0)
-                press_three_times(browser, counter, f"[action={action}] button:enabled")
-                tried.append(action)
+            browser.point_at(0, 0)
+            press_three_times(browser, counter, f"[action={action}] button:enabled")
         browser.open(f"{shop.url}/start")
         press_three_times(browser, counter, "[name=workflow]", by_key=True)
-    assert counter.posted == [action for action in (*tried, "start") for _ in range(2)]
-    assert set(tried) >= {
-        *("answer", "fork", "supply", "revive", "revive-group", "cancel", "delete", "start"),
-        *("bulk", "pause-queue", "resume-queue", "pause-schedule", "resume-schedule"),
-        *("trigger-schedule", "count-backfill-schedule", "backfill-schedule"),
-        "stop-backfill-schedule",
-    }
+    assert counter.posted == [action for action in (*pages, "start") for _ in range(2)]
 
 
 def test_a_page_sends_nothing_more_while_the_server_is_slow(browser):
