@@ -310,7 +310,7 @@ def _find_exception(path: str) -> type[Exception] | None:
 
 
 def _find_namesake(base: type[Exception], paths: list[str]) -> type[Exception]:
-    """Returns the subclass that has the name of `base` and only recorded bases, or else `base`.
+    """Returns the subclass with the name of `base` and the most recorded bases, or else `base`.
 
         class _HTTPUnavailable(HTTPError, Unavailable):
             __qualname__ = "Unavailable"
@@ -319,7 +319,6 @@ def _find_namesake(base: type[Exception], paths: list[str]) -> type[Exception]:
     miss `except HTTPError`. Test: `test_a_class_with_the_name_of_its_base_keeps_its_other_bases`.
     """
     subclasses: list[type[Exception]] = type.__subclasses__(base)
-    for kind in subclasses:
-        if _path_of(kind) == _path_of(base) and set(_paths_of(kind)) <= set(paths):
-            return kind
-    return base
+    namesakes = [kind for kind in subclasses if _path_of(kind) == _path_of(base)]
+    fitting = [kind for kind in namesakes if set(_paths_of(kind)) <= set(paths)]
+    return max(fitting, key=lambda kind: len(kind.__mro__), default=base)

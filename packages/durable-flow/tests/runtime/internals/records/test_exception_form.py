@@ -18,13 +18,16 @@ def test_a_class_that_is_gone_is_replaced_by_its_base():
 def test_a_class_with_the_name_of_its_base_keeps_its_other_bases():
     """RUN-CAUGHT-CLASS: and the base does not get them."""
 
+    class PlainError(ConnectionError):
+        __module__, __qualname__ = "builtins", "ConnectionError"
+
     class ImpatientError(TimeoutError, ConnectionError):
         __module__, __qualname__ = "builtins", "ConnectionError"
 
     class AwayError(PermissionError, ConnectionError):
         __module__, __qualname__ = "builtins", "ConnectionError"
 
-    for kind in ImpatientError, AwayError, ConnectionError:
+    for kind in PlainError, ImpatientError, AwayError, ConnectionError:
         replayed = rebuild("order/1", "ship", form_of_exception(kind("away")))
         assert isinstance(replayed, kind)
     assert type(replayed) is ConnectionError
