@@ -320,5 +320,10 @@ def _find_namesake(base: type[Exception], paths: list[str]) -> type[Exception]:
     """
     subclasses: list[type[Exception]] = type.__subclasses__(base)
     namesakes = [kind for kind in subclasses if _path_of(kind) == _path_of(base)]
-    fitting = [kind for kind in namesakes if set(_paths_of(kind)) <= set(paths)]
-    return max(fitting, key=lambda kind: len(kind.__mro__), default=base)
+
+    def fit(kind: type[Exception]) -> tuple[int, int]:
+        """A deploy may have added a base, so those that the record lacks only break a tie."""
+        own = set(_paths_of(kind))
+        return len(own.intersection(paths)), -len(own.difference(paths))
+
+    return max([*namesakes, base], key=fit)

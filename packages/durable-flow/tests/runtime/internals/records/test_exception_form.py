@@ -33,6 +33,15 @@ def test_a_class_with_the_name_of_its_base_keeps_its_other_bases():
     assert type(replayed) is ConnectionError
 
 
+def test_such_a_class_may_have_got_another_base_since():
+    class RefusedError(PermissionError, TimeoutError, BufferError):
+        __module__, __qualname__ = "builtins", "BufferError"
+
+    classes = ["BufferError", "TimeoutError", "OSError", "BufferError"]
+    form = {"classes": [f"builtins:{name}" for name in classes], "text": "full"}
+    assert isinstance(rebuild("order/1", "ship", form), RefusedError)
+
+
 def test_a_record_cannot_name_a_class_that_is_no_exception():
     """RUN-CAUGHT-CLASS: nothing else is instantiated."""
     form = {"classes": ["builtins:KeyError"], "text": "x"}
