@@ -1,7 +1,7 @@
 """A `type` alias of a state's class means the same as that class."""
 
 from dataclasses import dataclass
-from typing import Annotated, TypedDict
+from typing import TYPE_CHECKING, Annotated, TypedDict
 
 import pytest
 from entity_bench import Bench
@@ -9,6 +9,9 @@ from entity_bench import Bench
 from durable_core.errors import Misconfigured
 from durable_flow import entity
 from durable_flow.runtime import Run
+
+if TYPE_CHECKING:
+    from decimal import Decimal
 
 
 @dataclass
@@ -28,6 +31,7 @@ type Balance = Account
 type Amounts = list[int]
 type Many[T] = list[T]
 type Described = Annotated[Amounts, "in cents"]
+type Decimals = list[Decimal]
 type Count = int
 type Renamed = After
 
@@ -54,6 +58,19 @@ async def test_an_alias_of_a_list_keeps_the_state(alias):
     await bench.ask(account, "ada", 3, once="first")
     await bench.ask(account, "ada", 4, once="second")
     assert await account.state(bench.store, "ada") == [3, 4]
+
+
+async def test_an_alias_may_name_what_only_the_type_checker_imports():
+    @entity
+    async def account(run: Run, cents: int, state: Decimals) -> int:
+        from decimal import Decimal
+
+        state.append(Decimal(cents))
+        return int(sum(state))
+
+    bench = Bench(account)
+    await bench.ask(account, "ada", 3, once="first")
+    assert await bench.ask(account, "ada", 4, once="second") == 7
 
 
 async def test_an_alias_of_what_cannot_change_in_place_is_refused():

@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 from typing import get_args, get_type_hints
 
+from durable_core.engines.values import is_alias, origin_of, unwrap
 from durable_flow.runtime._interface.values import attributes_by_key, closest
 
 
@@ -30,8 +31,10 @@ def annotations_in(declared: object) -> list[object]:
     """Returns an annotation and all that lie inside it, also those of fields."""
     found = [declared]
     for annotation in found:  # the loop appends to this list
-        inner = [*get_args(annotation), getattr(annotation, "__value__", None)]
+        inner = [*get_args(annotation)]
         inner.append(getattr(annotation, "__supertype__", None))  # the base type of a `NewType`
+        if is_alias(annotation):
+            inner.append(unwrap(origin_of(annotation)))
         if isinstance(annotation, type):
             with suppress(Exception):  # the parser reports an annotation that cannot be evaluated
                 inner += get_type_hints(annotation).values()
