@@ -10,7 +10,6 @@ from contextvars import ContextVar
 from datetime import timedelta
 
 import pytest
-from combining import in_turn
 from job_bench import Bench
 
 import durable_core
@@ -68,10 +67,8 @@ DELAYS = {
 }
 
 
-@in_turn(
-    pytest.mark.parametrize("options", DELAYS.values(), ids=DELAYS),
-    pytest.mark.parametrize("function", [context, async_context]),
-)
+@pytest.mark.parametrize("options", DELAYS.values(), ids=DELAYS)
+@pytest.mark.parametrize("function", [context, async_context])
 def test_a_job_has_the_context_of_its_call(either, options, function):
     """RUN-CONTEXT"""
     job = either.declare(function)
@@ -89,10 +86,8 @@ STARTS = {
 }
 
 
-@in_turn(
-    pytest.mark.parametrize("begin", STARTS.values(), ids=STARTS),
-    pytest.mark.parametrize("flow", [report, blocking_report], ids=["async", "def"]),
-)
+@pytest.mark.parametrize("begin", STARTS.values(), ids=STARTS)
+@pytest.mark.parametrize("flow", [report, blocking_report], ids=["async", "def"])
 def test_a_workflow_has_the_context_of_its_start(bench, begin, flow):
     """RUN-CONTEXT"""
     begin(bench, flow)

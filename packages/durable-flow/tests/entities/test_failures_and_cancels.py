@@ -4,7 +4,6 @@ import itertools
 from contextlib import nullcontext, suppress
 
 import pytest
-from combining import in_turn
 from entity_bench import DAY, HOUR, MINUTE, ONE_ATTEMPT, Bank, Bench, Mortal
 
 from durable_core import Fenced
@@ -152,20 +151,18 @@ async def test_cancel_does_not_skip_a_request_that_has_reached_a_step_since_its_
     assert await bank.ids(state="failed") == [REQUEST]
 
 
-@in_turn(
-    pytest.mark.parametrize("after_plain_cancel", [False, True]),
-    pytest.mark.parametrize(
-        ("place", "options", "name"),
-        [
-            ("step", {}, "book"),
-            ("step", {"retry": ONE_ATTEMPT}, "book"),
-            ("step", {"retry": None}, "book"),
-            ("after", {}, "durable:request"),
-            ("before", {}, "durable:request"),
-            ("step", {}, "durable:request"),
-            ("step", {"retry": ONE_ATTEMPT}, "durable:request"),
-        ],
-    ),
+@pytest.mark.parametrize("after_plain_cancel", [False, True])
+@pytest.mark.parametrize(
+    ("place", "options", "name"),
+    [
+        ("step", {}, "book"),
+        ("step", {"retry": ONE_ATTEMPT}, "book"),
+        ("step", {"retry": None}, "book"),
+        ("after", {}, "durable:request"),
+        ("before", {}, "durable:request"),
+        ("step", {}, "durable:request"),
+        ("step", {"retry": ONE_ATTEMPT}, "durable:request"),
+    ],
 )
 async def test_giving_up_skips_a_request(place, options, name, after_plain_cancel, caplog):
     """RUN-ENTITY-CANCEL"""

@@ -10,7 +10,6 @@ from zoneinfo import ZoneInfo
 import msgspec
 import pydantic
 import pytest
-from combining import in_turn
 from entity_bench import HOUR, START, Bench
 from pydantic import AliasChoices, BaseModel, Field, computed_field, create_model, model_validator
 
@@ -187,10 +186,8 @@ def nested(shape: str, inner: type) -> tuple[object, Callable]:
     return make_dataclass("Outer", [parts]), lambda state: state.parts[1]
 
 
-@in_turn(
-    pytest.mark.parametrize("make", KINDS),
-    pytest.mark.parametrize("shape", ["*", "part", "parts.*"]),
-)
+@pytest.mark.parametrize("make", KINDS)
+@pytest.mark.parametrize("shape", ["*", "part", "parts.*"])
 async def test_a_nested_field_is_renamed_or_removed_by_its_path(make: Make, shape: str) -> None:
     """RUN-ENTITY-FIELDS, RUN-ENTITY-RENAMED"""
     old, part = nested(shape, make("cents"))

@@ -9,7 +9,6 @@ from functools import wraps
 from uuid import uuid4
 
 import pytest
-from combining import in_turn
 from entity_bench import DAY, HOUR, MINUTE, MOMENT, START, Bench, Mortal
 
 from durable_conformance.memory import MemoryDurable
@@ -123,10 +122,8 @@ async def blocked_once(**options):
     return bench
 
 
-@in_turn(
-    pytest.mark.parametrize("place", ["function", "timers", "validator"]),
-    pytest.mark.parametrize("way", ["in a batch", "wrapped", "without Filer"]),
-)
+@pytest.mark.parametrize("place", ["function", "timers", "validator"])
+@pytest.mark.parametrize("way", ["in a batch", "wrapped", "without Filer"])
 async def test_the_log_names_it_and_its_command_frees_the_key(place, way, caplog, monkeypatch):
     """RUN-ENTITY-HANG: while the thread still hangs, and whatever that does later."""
     if way == "without Filer":

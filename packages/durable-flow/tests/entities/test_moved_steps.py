@@ -375,10 +375,8 @@ async def test_an_each_that_a_timeout_has_ended_is_not_left_out():
     await check_paid_by_then(bench)
 
 
-@in_turn(
-    pytest.mark.parametrize("ending", ["retried", "interrupted", "killed"]),
-    pytest.mark.parametrize("call", ["step", "each", "task"]),
-)
+@pytest.mark.parametrize("ending", ["retried", "interrupted", "killed"])
+@pytest.mark.parametrize("call", ["step", "each", "task"])
 async def test_unchanged_code_goes_on(call, ending):
     """RUN-ENTITY-MOVED: also with an answer that it never asks for."""
     bench, tasks = Payouts(), []

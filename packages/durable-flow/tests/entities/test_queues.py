@@ -6,7 +6,6 @@ from functools import wraps
 from unittest.mock import patch
 
 import pytest
-from combining import in_turn
 from entity_bench import HOUR, MINUTE, Bench
 from polling import until
 
@@ -75,10 +74,8 @@ class Loyalty(Bench):
         return await self.points.state(self.store, "ada") == [10]
 
 
-@in_turn(
-    pytest.mark.parametrize("sender", SENDERS),
-    pytest.mark.parametrize("home", ["default", "loyalty", "orders"]),
-)
+@pytest.mark.parametrize("sender", SENDERS)
+@pytest.mark.parametrize("home", ["default", "loyalty", "orders"])
 async def test_a_new_key_goes_to_the_queue_that_has_its_entity(bench, sender, home):
     """RUN-ENTITY-QUEUE"""
     shop = Loyalty(bench, sender)

@@ -8,7 +8,6 @@ from unittest.mock import patch
 
 import pytest
 from asking_bench import LONGEST_LOOK, Shop
-from combining import in_turn
 from entity_bench import DAY, HOUR, MINUTE, ONE_ATTEMPT
 
 import durable_core
@@ -128,13 +127,11 @@ async def test_a_def_workflow_asks_a_def_entity():
     assert await shop.run(plain, 5) == Finished(10)
 
 
-@in_turn(
-    pytest.mark.parametrize(
-        "reply",
-        [Path("a"), "a", None, {"durable:no-reply": ["a", "refused", "b"]}, {"durable:end": None}],
-    ),
-    pytest.mark.parametrize("is_notified", [True, False]),
+@pytest.mark.parametrize(
+    "reply",
+    [Path("a"), "a", None, {"durable:no-reply": ["a", "refused", "b"]}, {"durable:end": None}],
 )
+@pytest.mark.parametrize("is_notified", [True, False])
 async def test_a_reply_comes_back_as_it_was(reply, is_notified, monkeypatch):
     """RUN-ENTITY-RUN-ASK"""
     shop, got = Shop(), []

@@ -301,12 +301,8 @@ async def test_any_other_loss_fails_the_request(declared, change, path):
     assert re.search(f"'order/7'.* state{path}", await bench.failure())
 
 
-@in_turn(
-    pytest.mark.parametrize(
-        "generate", [uuid4, datetime.now, lambda: {"id": uuid4(), "seen": set()}]
-    ),
-    pytest.mark.parametrize("is_nested", [False, True]),
-)
+@pytest.mark.parametrize("generate", [uuid4, datetime.now, lambda: {"id": uuid4(), "seen": set()}])
+@pytest.mark.parametrize("is_nested", [False, True])
 async def test_a_generated_value_that_is_not_stored_fails_the_request(generate, is_nested):
     """RUN-ENTITY-WHOLE: each request would get another, and lose what it has put inside."""
 
@@ -400,10 +396,8 @@ class Emptied(BaseModel):
         return {}
 
 
-@in_turn(
-    pytest.mark.parametrize("place", ["list", "models", "deep", "Any", "Any in a model"]),
-    pytest.mark.parametrize("kind", [Conditional, Shortened, Emptied]),
-)
+@pytest.mark.parametrize("place", ["list", "models", "deep", "Any", "Any in a model"])
+@pytest.mark.parametrize("kind", [Conditional, Shortened, Emptied])
 async def test_a_field_that_its_serializer_changes_fails_the_request(kind, place):
     declared, put, _ = places_of(kind)[place]
     bench = Changes()

@@ -1,7 +1,6 @@
 """A fork does not go on from work that its source has taken back."""
 
 import pytest
-from combining import in_turn
 from saga_shop import Shop
 from timed_family import ORDER, send
 from timed_world import in_virtual_time, seconds
@@ -87,10 +86,8 @@ async def work_of_fork(shop, before):
     return shop.done
 
 
-@in_turn(
-    pytest.mark.parametrize("pay", [by_step, by_each, by_child, by_signal, after_a_clock]),
-    pytest.mark.parametrize("before", ["pack", "ship", "undo: refund"]),
-)
+@pytest.mark.parametrize("pay", [by_step, by_each, by_child, by_signal, after_a_clock])
+@pytest.mark.parametrize("before", ["pack", "ship", "undo: refund"])
 @in_virtual_time
 async def test_a_fork_from_inside_an_undone_block_is_refused(before, pay):
     """RUN-FORK-UNDONE"""

@@ -3,7 +3,6 @@
 from datetime import timedelta
 
 import pytest
-from combining import in_pairs
 
 from durable_conformance.testing import MemoryDurable
 from durable_core import Finished
@@ -25,12 +24,10 @@ async def settled(store, workflow):
     return await result(store, workflow)
 
 
-@in_pairs(
-    pytest.mark.parametrize("begins_again", [False, True]),
-    pytest.mark.parametrize("once", [None, "event"]),
-    pytest.mark.parametrize(
-        ("before", "amount"), [("escalated", 5), ("amount (durable:wait 2)", 7), ("reminded", 5)]
-    ),
+@pytest.mark.parametrize("begins_again", [False, True])
+@pytest.mark.parametrize("once", [None, "event"])
+@pytest.mark.parametrize(
+    ("before", "amount"), [("escalated", 5), ("amount (durable:wait 2)", 7), ("reminded", 5)]
 )
 async def test_a_fork_keeps_a_signal_between_two_waits_unless_it_is_for_the_fork_point(
     before, amount, once, begins_again

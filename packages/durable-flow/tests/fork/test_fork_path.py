@@ -5,7 +5,6 @@ import random
 from datetime import timedelta
 
 import pytest
-from combining import in_turn
 from orders import Orders
 
 from durable_core import Finished
@@ -37,12 +36,10 @@ def shop():
     return Shop()
 
 
-@in_turn(
-    pytest.mark.parametrize(
-        "moment", ["before the start", "before the first pass", "during the sleep", "in time"]
-    ),
-    pytest.mark.parametrize("value", [False, "mistyped"]),
+@pytest.mark.parametrize(
+    "moment", ["before the start", "before the first pass", "during the sleep", "in time"]
 )
+@pytest.mark.parametrize("value", [False, "mistyped"])
 async def test_a_fork_before_a_wait_keeps_what_preceded_it(shop, moment, value):
     """RUN-FORK-WAIT: whenever the answer came, and whether or not the source got past it."""
 

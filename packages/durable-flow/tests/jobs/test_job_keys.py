@@ -8,7 +8,6 @@ from uuid import RFC_4122, UUID
 from zoneinfo import ZoneInfo
 
 import pytest
-from combining import in_turn
 
 from durable_conformance.memory import MemoryDurable
 from durable_core import Failed, Finished, Retry
@@ -284,10 +283,8 @@ def test_what_contradicts_it_is_refused(bench, other):
         bench.declare(invert).options(waiting_key=1, **other)
 
 
-@in_turn(
-    pytest.mark.parametrize("end", ["finishes", "fails", "is cancelled", "fails and is cancelled"]),
-    pytest.mark.parametrize("is_purged", [False, True]),
-)
+@pytest.mark.parametrize("end", ["finishes", "fails", "is cancelled", "fails and is cancelled"])
+@pytest.mark.parametrize("is_purged", [False, True])
 def test_a_run_follows_however_the_last_one_has_ended(bench, indexer, end, is_purged):
     index = indexer()
     index.plan["a"] = [OSError()] if "fails" in end else []

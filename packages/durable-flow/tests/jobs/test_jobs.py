@@ -9,7 +9,6 @@ import time
 from datetime import timedelta
 
 import pytest
-from combining import in_turn
 
 from durable_core import Failed, Finished, GiveUp, Retry
 from durable_core.errors import DurableError, Misconfigured
@@ -163,12 +162,10 @@ def test_start_options_apply_to_one_call(bench):
     assert expired.result().cancelled
 
 
-@in_turn(
-    pytest.mark.parametrize("is_async", [False, True]),
-    pytest.mark.parametrize(
-        "error",
-        [KeyError("no"), SystemExit("no"), DurableError("no"), asyncio.CancelledError("no")],
-    ),
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize(
+    "error",
+    [KeyError("no"), SystemExit("no"), DurableError("no"), asyncio.CancelledError("no")],
 )
 def test_without_retry_it_fails_at_once_and_runs_again_when_revived(bench, error, is_async):
     calls = []

@@ -8,7 +8,6 @@ from contextlib import suppress
 from datetime import timedelta
 
 import pytest
-from combining import in_turn
 
 from durable_core.errors import Misconfigured
 from durable_flow import (
@@ -210,10 +209,8 @@ def test_only_a_group_with_another_error_is_a_failed_attempt(either):
     assert calls == [1, 1, 2]
 
 
-@in_turn(
-    pytest.mark.parametrize("is_async", [False, True]),
-    pytest.mark.parametrize("in_pool", [False, True]),
-)
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("in_pool", [False, True])
 def test_a_direct_call_never_repeats_its_caller(either, is_async, in_pool):
     """RUN-JOB-SNOOZE-OWN"""
     charges = []

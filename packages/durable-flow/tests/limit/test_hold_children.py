@@ -4,7 +4,6 @@ import asyncio
 from contextlib import suppress
 
 import pytest
-from combining import in_pairs, in_turn
 from hold_bench import HOUR, LOCK, MINUTE, Shop
 
 from durable_core import Cancelled, Failed, Finished, GiveUp
@@ -200,11 +199,9 @@ async def test_a_child_that_ends_while_its_parent_fails_frees_the_slot(shop, mon
     assert shop.done == ["other/1 in"]
 
 
-@in_pairs(
-    pytest.mark.parametrize("how", ["fail", "delete"]),
-    pytest.mark.parametrize("where", ["a step", "a hold", "a grandchild", "later"]),
-    pytest.mark.parametrize("is_split", [False, True], ids=["in order", "polling"]),
-)
+@pytest.mark.parametrize("how", ["fail", "delete"])
+@pytest.mark.parametrize("where", ["a step", "a hold", "a grandchild", "later"])
+@pytest.mark.parametrize("is_split", [False, True], ids=["in order", "polling"])
 async def test_a_child_that_waits_for_the_limit_does_not_keep_it(how, where, is_split):
     """RUN-HOLD-CHILDREN"""
     shop = Shop(is_split=is_split)
@@ -248,12 +245,8 @@ async def test_a_waiting_child_gets_the_slot_when_its_sibling_has_ended(shop):
     assert shop.done == ["other/1 in"]
 
 
-@in_turn(
-    pytest.mark.parametrize("how", ["fail", "delete"]),
-    pytest.mark.parametrize(
-        "started", ["before the block", "beside it", "in a block that has ended"]
-    ),
-)
+@pytest.mark.parametrize("how", ["fail", "delete"])
+@pytest.mark.parametrize("started", ["before the block", "beside it", "in a block that has ended"])
 async def test_other_children_keep_nothing(shop, how, started):
     """RUN-HOLD-CHILDREN, RUN-HOLD-LEAVE"""
     add_region(shop)

@@ -5,7 +5,6 @@ from datetime import timedelta
 from functools import partial
 
 import pytest
-from combining import in_pairs
 
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
@@ -92,11 +91,9 @@ async def test_a_rate_limit_serves_the_last_waiter_in_the_next_minute(store, clo
     assert await result(store, "call/last") == Finished(None)
 
 
-@in_pairs(
-    pytest.mark.parametrize("is_plain", [False, True], ids=["async", "def"]),
-    pytest.mark.parametrize("deploy", ["removes the step", "ends early", "has a bug"]),
-    pytest.mark.parametrize("is_cancelled", [False, True], ids=["woken", "cancelled"]),
-)
+@pytest.mark.parametrize("is_plain", [False, True], ids=["async", "def"])
+@pytest.mark.parametrize("deploy", ["removes the step", "ends early", "has a bug"])
+@pytest.mark.parametrize("is_cancelled", [False, True], ids=["woken", "cancelled"])
 async def test_waiters_that_never_get_to_their_step_again_leave(
     store, deploy, is_cancelled, is_plain
 ):

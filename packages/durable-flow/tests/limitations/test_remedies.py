@@ -8,7 +8,6 @@ from itertools import count
 from typing import Literal
 
 import pytest
-from combining import in_turn
 from limitation_bench import policy as policy
 from limitation_bench import shop as shop
 from shop import HOUR
@@ -96,13 +95,11 @@ async def test_a_refund_in_the_failed_branch_stays_the_only_one(shop, trip, poli
     assert shop.log == ["refund", "hotel", "fly", "hotel"]
 
 
-@in_turn(
-    pytest.mark.parametrize("has_failed", [True, False], ids=["failed", "waiting"]),
-    pytest.mark.parametrize(
-        "options",
-        [{"retry": Retry(attempts=1)}, {"failures": (LookupError,)}],
-        ids=["retry", "listed"],
-    ),
+@pytest.mark.parametrize("has_failed", [True, False], ids=["failed", "waiting"])
+@pytest.mark.parametrize(
+    "options",
+    [{"retry": Retry(attempts=1)}, {"failures": (LookupError,)}],
+    ids=["retry", "listed"],
 )
 async def test_a_trip_that_gives_up_refunds_once_in_finally(shop, policy, options, has_failed):
     """The failure is final, so `cancel` would skip an `except Cancelled`."""

@@ -4,7 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
-from combining import in_pairs, in_turn
+from combining import in_turn
 from saga_shop import Checkout, each_cache, errors_in, is_undone
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
@@ -191,11 +191,9 @@ async def test_a_fork_before_it_has_not_begun():
 # Until it is answered
 
 
-@in_pairs(
-    each_cache,
-    pytest.mark.parametrize("is_deadline", [False, True]),
-    pytest.mark.parametrize("is_refused", [False, True]),
-)
+@each_cache
+@pytest.mark.parametrize("is_deadline", [False, True])
+@pytest.mark.parametrize("is_refused", [False, True])
 @in_virtual_time
 async def test_a_cancellation_waits_for_its_answer(cache, is_deadline, is_refused):
     """RUN-SAGA-FINISH"""
@@ -271,10 +269,8 @@ async def test_a_timeout_or_a_failure_beside_it_waits_for_its_answer(around, cac
     assert "refund" not in shop.books
 
 
-@in_turn(
-    pytest.mark.parametrize("give_up", [None, BLOCKED, "ship"]),
-    pytest.mark.parametrize("added", [new_rule, bug]),
-)
+@pytest.mark.parametrize("give_up", [None, BLOCKED, "ship"])
+@pytest.mark.parametrize("added", [new_rule, bug])
 @in_virtual_time
 async def test_a_deploy_that_hides_a_begun_finish_holds_the_undos(added, give_up, caplog):
     """RUN-SAGA-FINISH"""
@@ -348,12 +344,10 @@ async def test_a_shutdown_ends_a_step_that_it_holds_in_an_aborting_group():
     assert shop.books[-2:] == ("ship", "invoice")
 
 
-@in_pairs(
-    each_cache,
-    pytest.mark.parametrize("is_cancelled", [False, True]),
-    pytest.mark.parametrize("has_wait_beside", [False, True]),
-    pytest.mark.parametrize("end", ["refusal", "error", "timeout"]),
-)
+@each_cache
+@pytest.mark.parametrize("is_cancelled", [False, True])
+@pytest.mark.parametrize("has_wait_beside", [False, True])
+@pytest.mark.parametrize("end", ["refusal", "error", "timeout"])
 @in_virtual_time
 async def test_a_result_that_is_supplied_during_an_attempt_outranks_its_failure(
     end, has_wait_beside, is_cancelled, cache

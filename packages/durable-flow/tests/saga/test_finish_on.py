@@ -247,12 +247,10 @@ async def test_it_is_refused_in_nested_sagas():
     assert "calls saga.finish_on('collected') in nested sagas" in (await shop.run_order()).reason
 
 
-@in_pairs(
-    each_cache,
-    each_order,
-    pytest.mark.parametrize("request_", ["cancel", "deadline"]),
-    pytest.mark.parametrize("is_shielded", [False, True]),
-)
+@each_cache
+@each_order
+@pytest.mark.parametrize("request_", ["cancel", "deadline"])
+@pytest.mark.parametrize("is_shielded", [False, True])
 @in_virtual_time
 async def test_the_cancellation_of_a_parent_counts_from_its_arrival(
     is_shielded, request_, is_signal_first, cache
@@ -338,9 +336,9 @@ async def with_an_added_step(shop, run):
     await shop.step(run, "audit")
 
 
-@in_pairs(
-    each_sender, each_order, pytest.mark.parametrize("change", [with_a_bug, with_an_added_step])
-)
+@each_sender
+@each_order
+@pytest.mark.parametrize("change", [with_a_bug, with_an_added_step])
 @in_virtual_time
 async def test_a_deploy_that_hides_its_signal_holds_the_undos(change, is_signal_first, collect):
     """RUN-SAGA-SIGNAL: a signal after the cancellation holds nothing."""

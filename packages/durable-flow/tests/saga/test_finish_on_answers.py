@@ -69,11 +69,9 @@ def is_collected(shop):
     return money == COLLECTED
 
 
-@in_pairs(
-    pytest.mark.parametrize("place", PLACES),
-    pytest.mark.parametrize("request_", ["cancel", "deadline"]),
-    pytest.mark.parametrize("is_answer_first", [False, True]),
-)
+@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("request_", ["cancel", "deadline"])
+@pytest.mark.parametrize("is_answer_first", [False, True])
 @in_virtual_time
 async def test_it_is_refused_after_a_cancellation_that_no_worker_has_seen(
     is_answer_first, request_, place

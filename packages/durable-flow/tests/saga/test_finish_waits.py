@@ -94,11 +94,9 @@ async def in_asyncio_timeout(run):
             await for_signal(run)
 
 
-@in_pairs(
-    each_cache,
-    pytest.mark.parametrize("wait", [with_timeout, in_asyncio_timeout]),
-    pytest.mark.parametrize("deadline", [None, seconds(20)]),
-)
+@each_cache
+@pytest.mark.parametrize("wait", [with_timeout, in_asyncio_timeout])
+@pytest.mark.parametrize("deadline", [None, seconds(20)])
 @in_virtual_time
 async def test_its_timeout_still_ends_it(wait, deadline, cache):
     shop = Checkout(below=wait)
@@ -217,11 +215,9 @@ def for_pickup(run):
     return run.sleep("pickup", seconds(100))
 
 
-@in_pairs(
-    each_cache,
-    pytest.mark.parametrize("wait", [for_signal, for_pickup]),
-    pytest.mark.parametrize("is_given_up", [False, True]),
-)
+@each_cache
+@pytest.mark.parametrize("wait", [for_signal, for_pickup])
+@pytest.mark.parametrize("is_given_up", [False, True])
 @in_virtual_time
 async def test_a_task_group_does_not_cut_the_block_short(is_given_up, wait, cache):
     """RUN-SAGA-WAITS"""

@@ -162,7 +162,8 @@ async def test_a_saga_beside_a_failing_one_is_undone_too(join, neighbour, wait, 
     )
 
 
-@in_turn(each_join, pytest.mark.parametrize("has_bug", [False, True]))
+@each_join
+@pytest.mark.parametrize("has_bug", [False, True])
 @in_virtual_time
 async def test_a_cancel_undoes_each_of_several_sagas(join, has_bug):
     shop = Shop(down={"refund b"})
@@ -289,27 +290,25 @@ async def test_twin_a_block_completes_after_it_has_caught_an_inner_undone(is_und
     assert shop.done[3:] == ["refund b", *["refund"] * is_undone_later]
 
 
-@in_turn(
-    pytest.mark.parametrize("is_cancelled", [False, True]),
-    pytest.mark.parametrize("shape", ["semaphore", "pool", "long each", "race"]),
-)
+@pytest.mark.parametrize("is_cancelled", [False, True])
+@pytest.mark.parametrize("shape", ["semaphore", "pool", "long each", "race"])
 @in_virtual_time
 async def test_queued_work_does_not_begin_after_the_undo(shape, is_cancelled, caplog):
     async def body(run):
         slots, queue = asyncio.Semaphore(2), asyncio.Queue()
 
-        async def in_turn(number):
+        async def pack_one(number):
             async with slots:
                 await run.step(f"pack {number}", shop.do, "pack")
 
         async def consume():
             while True:
-                await in_turn(await queue.get())
+                await pack_one(await queue.get())
                 queue.task_done()
 
         async def pack():
             if shape == "semaphore":
-                await asyncio.gather(*map(in_turn, range(20)))
+                await asyncio.gather(*map(pack_one, range(20)))
             elif shape == "long each":
                 await run.each("pack", shop.do, ["pack"] * 300, at_once=2)
             elif shape == "race":
@@ -369,10 +368,8 @@ async def bug_after_a_while(run):
     raise KeyError("address")
 
 
-@in_turn(
-    pytest.mark.parametrize("place", ["member", "body", "inner group", "beside the body"]),
-    pytest.mark.parametrize("is_cancelled", [False, True]),
-)
+@pytest.mark.parametrize("place", ["member", "body", "inner group", "beside the body"])
+@pytest.mark.parametrize("is_cancelled", [False, True])
 @in_virtual_time
 async def test_a_bug_in_a_group_around_the_saga_undoes_nothing(place, is_cancelled):
     shop, has_bug = Shop(lambda run: run.awaiting("packed", bool), down={"refund"}), True
@@ -406,12 +403,10 @@ async def test_a_bug_in_a_group_around_the_saga_undoes_nothing(place, is_cancell
     assert shop.done == ["charge", *["refund"] * is_cancelled]
 
 
-@in_pairs(
-    each_cache,
-    pytest.mark.parametrize("place", ["member", "body"]),
-    pytest.mark.parametrize(
-        ("failing", "handler"), [("saga", "apologize"), ("step", "report"), ("veto", "report")]
-    ),
+@each_cache
+@pytest.mark.parametrize("place", ["member", "body"])
+@pytest.mark.parametrize(
+    ("failing", "handler"), [("saga", "apologize"), ("step", "report"), ("veto", "report")]
 )
 @in_virtual_time
 async def test_a_group_raises_undone_only_if_the_saga_itself_fails(failing, handler, place, cache):

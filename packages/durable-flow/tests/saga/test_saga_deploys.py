@@ -92,13 +92,11 @@ async def test_a_removed_undo_stays_owed_until_it_is_given_up():
     assert shop.done == ["charge", "unlock"]
 
 
-@in_turn(
-    pytest.mark.parametrize(
-        ("added", "is_cancelled"),
-        [("audit", False), (lambda run: run.now("audited"), True), (bug, False), (bug, True)],
-    ),
-    pytest.mark.parametrize("position", [0, 1]),
+@pytest.mark.parametrize(
+    ("added", "is_cancelled"),
+    [("audit", False), (lambda run: run.now("audited"), True), (bug, False), (bug, True)],
 )
+@pytest.mark.parametrize("position", [0, 1])
 @in_virtual_time
 async def test_an_added_step_neither_runs_nor_hides_an_undo(position, added, is_cancelled):
     shop = await owing_a_refund()
@@ -358,10 +356,8 @@ async def test_a_fork_knows_whether_a_block_had_completed(before, is_complete):
     assert ("refund" in shop.done) != is_complete
 
 
-@in_turn(
-    pytest.mark.parametrize("guards", [[], [["undo mail", give_up]]]),
-    pytest.mark.parametrize("following", [[*LOCK, wait, "send"], [[*LOCK, wait, "send"]]]),
-)
+@pytest.mark.parametrize("guards", [[], [["undo mail", give_up]]])
+@pytest.mark.parametrize("following", [[*LOCK, wait, "send"], [[*LOCK, wait, "send"]]])
 @in_virtual_time
 async def test_a_decision_without_names_does_not_capture_the_next_block(guards, following):
     shop = Shop()
@@ -419,19 +415,17 @@ async def nap(run):
     await run.sleep("nap", seconds(100))
 
 
-@in_turn(
-    pytest.mark.parametrize(
-        ("undone", "healthy"),
-        [
-            ([give_up], [wait]),
-            (PAY, [nap]),
-            (PAY, [insist]),
-            (PAY, [wait]),
-            (PAY, [(wait, "weigh")]),
-        ],
-    ),
-    pytest.mark.parametrize("is_owed", [False, True]),
+@pytest.mark.parametrize(
+    ("undone", "healthy"),
+    [
+        ([give_up], [wait]),
+        (PAY, [nap]),
+        (PAY, [insist]),
+        (PAY, [wait]),
+        (PAY, [(wait, "weigh")]),
+    ],
 )
+@pytest.mark.parametrize("is_owed", [False, True])
 @in_virtual_time
 async def test_a_deploy_that_reorders_parallel_sagas_undoes_no_healthy_one(
     undone, healthy, is_owed

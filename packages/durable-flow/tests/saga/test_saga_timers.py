@@ -3,7 +3,6 @@
 import asyncio
 
 import pytest
-from combining import in_pairs
 from saga_shop import Shop, each_cache
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
@@ -16,11 +15,9 @@ def cooling_off(_run):
     return asyncio.sleep(10)
 
 
-@in_pairs(
-    each_cache,
-    pytest.mark.parametrize("by_deadline", [False, True]),
-    pytest.mark.parametrize("has_outage", [False, True]),
-)
+@each_cache
+@pytest.mark.parametrize("by_deadline", [False, True])
+@pytest.mark.parametrize("has_outage", [False, True])
 @in_virtual_time
 async def test_a_cancellation_in_the_last_sleep_undoes_it(has_outage, by_deadline, cache, caplog):
     """RUN-SAGA-SLEEP"""

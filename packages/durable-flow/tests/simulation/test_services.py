@@ -10,7 +10,6 @@ from types import ModuleType, SimpleNamespace
 from unittest import mock
 
 import pytest
-from combining import in_turn
 from ledgers import FAULTS, HOUR, ledger, write, write_blocking
 
 from durable_conformance.testing import simulate
@@ -424,17 +423,15 @@ async def enter_async(post):
         ledger.append(reply)
 
 
-@in_turn(
-    pytest.mark.parametrize("fault", ["crash", "lost reply"]),
-    pytest.mark.parametrize(
-        ("fake", "body"),
-        [
-            (stream, iterate),
-            (stream_async, iterate_async),
-            (contextmanager(stream), enter),
-            (asynccontextmanager(stream_async), enter_async),
-        ],
-    ),
+@pytest.mark.parametrize("fault", ["crash", "lost reply"])
+@pytest.mark.parametrize(
+    ("fake", "body"),
+    [
+        (stream, iterate),
+        (stream_async, iterate_async),
+        (contextmanager(stream), enter),
+        (asynccontextmanager(stream_async), enter_async),
+    ],
 )
 async def test_a_lazy_request_has_its_effect_before_the_fault(fault, fake, body):
     assert await ledgers(fault, fake, body) == {"cr", "ccr", "crcr"}

@@ -12,8 +12,9 @@ POLICIES = pytest.mark.parametrize("policy", ["replayed", "cached"], indirect=Tr
 def in_turn(*marks):
     """Has each value at least once, in as many cases as the longest mark has.
 
-    The shorter marks repeat. Each shifts by another amount when it does, so that two of the same
-    length do not stay in step.
+    The shorter marks repeat. Marks that are as long as the longest stay in step: two marks of two
+    values give only the diagonal. So this suits only parameters that do not interact, such as a
+    cache or a store beside a story. Stack the marks of those that do.
     """
     columns = [_choices_of(mark) for mark in marks]
     cases = [[] for _ in max(columns, key=len)]

@@ -7,7 +7,6 @@ from time import time
 from unittest import mock
 
 import pytest
-from combining import in_turn
 
 from durable_conformance.testing import crash_everywhere
 from durable_flow import BlockingRun, GiveUp, Run, Saga, workflow
@@ -33,10 +32,8 @@ def blocking_order(run: BlockingRun, clock: str) -> None:
     run.step("sale price" if IS_SALE[clock]() else "full price", work)
 
 
-@in_turn(
-    pytest.mark.parametrize("clock", IS_SALE),
-    pytest.mark.parametrize("body", [order, blocking_order]),
-)
+@pytest.mark.parametrize("clock", IS_SALE)
+@pytest.mark.parametrize("body", [order, blocking_order])
 async def test_a_branch_on_the_clock_of_a_decorated_workflow_warns(body, clock):
     with pytest.warns(UserWarning, match="reads a clock outside a step.*'full price'"):
         survived = await crash_everywhere(body, value=clock)

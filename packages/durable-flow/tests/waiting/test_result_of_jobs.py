@@ -4,7 +4,6 @@ import asyncio
 from dataclasses import dataclass
 
 import pytest
-from combining import in_turn
 
 from durable_core import Finished, NotEncodable, NotParsed, Retry
 from durable_flow import workflow
@@ -17,10 +16,8 @@ class Progress:
     done: int
 
 
-@in_turn(
-    pytest.mark.parametrize("by", ["key", "id", "id and type"]),
-    pytest.mark.parametrize("is_storable", [True, False]),
-)
+@pytest.mark.parametrize("by", ["key", "id", "id and type"])
+@pytest.mark.parametrize("is_storable", [True, False])
 def test_a_job_in_another_queue_ends_as_its_handle_says(bench, by, is_storable):
     @bench.declare(queue="jobs")
     def count() -> Progress:

@@ -9,7 +9,6 @@ from enum import Enum
 
 import pydantic
 import pytest
-from combining import in_turn
 from hiding_codecs import Reversing
 
 import durable_core
@@ -211,10 +210,8 @@ async def refused_order(style, call, effects):
     return store, clock
 
 
-@in_turn(
-    pytest.mark.parametrize("call", CALLS),
-    pytest.mark.parametrize("style", ["except", "def", "gather", "saga"]),
-)
+@pytest.mark.parametrize("call", CALLS)
+@pytest.mark.parametrize("style", ["except", "def", "gather", "saga"])
 async def test_a_caller_cannot_take_the_refusal_for_a_failure(style, call):
     """RUN-TYPED-WHOLE-RESULT"""
     effects = []

@@ -44,9 +44,9 @@ async def escalating(run):
     return [first, await run.awaiting("ok", bool)]
 
 
+@pytest.mark.parametrize("once", [None, "event"])
 @in_turn(
     pytest.mark.parametrize("cache", CACHES),
-    pytest.mark.parametrize("once", [None, "event"]),
     pytest.mark.parametrize(("moment", "number"), [(5, 0), (12, 1), (20, 1), (27, 2), (35, 2)]),
 )
 @in_virtual_time

@@ -4,7 +4,6 @@ from datetime import date, datetime, timedelta, timezone
 from zoneinfo import ZoneInfo
 
 import pytest
-from combining import in_turn
 from shop import HOUR, SECOND, Shop
 
 from durable_conformance.testing import ManualClock, MemoryDurable
@@ -72,16 +71,14 @@ def test_the_record_of_a_duration_has_no_moment():
     assert describe_start("w", None, {"delay": timedelta(seconds=5)}).note == {"delay": 5.0}
 
 
-@in_turn(
-    pytest.mark.parametrize("call", STARTS),
-    pytest.mark.parametrize(
-        ("delay", "said"),
-        [
-            (datetime(2030, 1, 1), "has no time zone"),
-            (date(2030, 1, 1), "must be a timedelta or a datetime, not date"),
-            (datetime(9000, 1, 1, tzinfo=ZoneInfo("UTC")), "is .* and the limit is"),
-        ],
-    ),
+@pytest.mark.parametrize("call", STARTS)
+@pytest.mark.parametrize(
+    ("delay", "said"),
+    [
+        (datetime(2030, 1, 1), "has no time zone"),
+        (date(2030, 1, 1), "must be a timedelta or a datetime, not date"),
+        (datetime(9000, 1, 1, tzinfo=ZoneInfo("UTC")), "is .* and the limit is"),
+    ],
 )
 async def test_an_invalid_moment_is_refused_before_anything_is_written(call, delay, said):
     shop = Shop()

@@ -6,7 +6,6 @@ from enum import StrEnum
 from uuid import UUID
 
 import pytest
-from combining import in_turn
 from shop import HOUR, SECOND, Shop, Without
 
 from durable_conformance.testing import crash_everywhere, replay
@@ -63,10 +62,8 @@ async def loops(run):
     return Again(None)
 
 
-@in_turn(
-    pytest.mark.parametrize("work", [sleeps, waits, retries, loops]),
-    pytest.mark.parametrize("is_instant", [False, True]),
-)
+@pytest.mark.parametrize("work", [sleeps, waits, retries, loops])
+@pytest.mark.parametrize("is_instant", [False, True])
 async def test_the_deadline_cancels_whatever_the_workflow_does(work, is_instant):
     """RUN-START-DEADLINE: the cleanup runs, and the history replays."""
     shop = Shop()

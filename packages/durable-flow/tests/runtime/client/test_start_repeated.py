@@ -5,7 +5,6 @@ from functools import partial, wraps
 from unittest import mock
 
 import pytest
-from combining import in_turn
 from outages import POLICY, SECOND, Outage, W
 
 from durable_conformance.memory import MemoryDurable
@@ -44,7 +43,8 @@ async def test_a_repeat_does_not_let_endless_retries_fill_the_history(monkeypatc
     assert len(await outage.notes()) == 4
 
 
-@in_turn(pytest.mark.parametrize("failures", [0, 3]), pytest.mark.parametrize("kind", REPEATS))
+@pytest.mark.parametrize("failures", [0, 3])
+@pytest.mark.parametrize("kind", REPEATS)
 async def test_twin_a_repeat_mends_a_lost_wakeup_on_a_split_store(kind, failures):
     outage = Outage(is_split=True)
     await start(outage.store, W)

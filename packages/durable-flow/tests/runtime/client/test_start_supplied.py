@@ -5,7 +5,6 @@ from datetime import timedelta
 from unittest import mock
 
 import pytest
-from combining import in_turn
 
 from durable_conformance.memory import MemoryDurable
 from durable_core.contract import Recorded
@@ -30,10 +29,8 @@ class Batching(Proxy):
         raise AssertionError("a start goes to start_many")
 
 
-@in_turn(
-    pytest.mark.parametrize("kind", [MemoryDurable, Proxy, Batching]),
-    pytest.mark.parametrize("item", ["book", None]),
-)
+@pytest.mark.parametrize("kind", [MemoryDurable, Proxy, Batching])
+@pytest.mark.parametrize("item", ["book", None])
 async def test_the_workflow_becomes_due(kind, item):
     store = kind()
     await store.checkpointer.supply(W, "input", "book")

@@ -3,7 +3,6 @@
 import asyncio
 
 import pytest
-from combining import in_turn
 from orders import HOUR, ORDER, Orders
 
 from durable_core import Finished
@@ -27,12 +26,10 @@ DROPS = {
 }
 
 
-@in_turn(
-    pytest.mark.parametrize("change", ["an added step", "a step becomes a child"]),
-    pytest.mark.parametrize("has_rival", [False, True]),
-    pytest.mark.parametrize("latency", [0, 0.03], ids=["while held", "while the store is read"]),
-    pytest.mark.parametrize("drop", DROPS.values(), ids=DROPS),
-)
+@pytest.mark.parametrize("change", ["an added step", "a step becomes a child"])
+@pytest.mark.parametrize("has_rival", [False, True])
+@pytest.mark.parametrize("latency", [0, 0.03], ids=["while held", "while the store is read"])
+@pytest.mark.parametrize("drop", DROPS.values(), ids=DROPS)
 async def test_a_timer_that_fires_during_a_hold_does_not_win_after_the_rollback(
     drop, latency, has_rival, change
 ):

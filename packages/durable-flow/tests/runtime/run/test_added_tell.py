@@ -86,6 +86,7 @@ def shop(policy):
 OLD = ("step charge", "step ship", "tell shipped", "await delivered")
 
 
+@pytest.mark.parametrize("position", range(3))
 @in_turn(
     pytest.mark.parametrize(
         "added",
@@ -97,7 +98,6 @@ OLD = ("step charge", "step ship", "tell shipped", "await delivered")
         ],
         ids=", ".join,
     ),
-    pytest.mark.parametrize("position", range(3)),
     POLICIES,
 )
 async def test_an_added_tell_does_not_replace_a_newer_state(shop, added, position):

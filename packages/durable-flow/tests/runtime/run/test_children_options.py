@@ -5,7 +5,6 @@ from datetime import datetime, timedelta
 from itertools import count
 
 import pytest
-from combining import in_turn
 from killing import World
 from shop import HOUR, SECOND, Shop, Without
 
@@ -189,18 +188,16 @@ async def test_only_a_timeout_ends_the_wait_for_a_queue_without_workers():
     assert await depot.pass_by(HOUR) == Finished("timed out")
 
 
-@in_turn(
-    pytest.mark.parametrize(("call", "minutes"), [(ship, 1), (ship_all, [1] * GROUPED)]),
-    pytest.mark.parametrize(
-        ("options", "message"),
-        [
-            ({"deadline": 0}, "must be a timedelta or a datetime"),
-            ({"deadline": timedelta(0)}, "the deadline"),
-            ({"deadline": datetime.fromisoformat("2030-01-01")}, "has no time zone"),
-            ({"tags": []}, "must be a mapping"),
-            ({"tags": {"note": "x" * 5000}}, "the limit is"),
-        ],
-    ),
+@pytest.mark.parametrize(("call", "minutes"), [(ship, 1), (ship_all, [1] * GROUPED)])
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"deadline": 0}, "must be a timedelta or a datetime"),
+        ({"deadline": timedelta(0)}, "the deadline"),
+        ({"deadline": datetime.fromisoformat("2030-01-01")}, "has no time zone"),
+        ({"tags": []}, "must be a mapping"),
+        ({"tags": {"note": "x" * 5000}}, "the limit is"),
+    ],
 )
 async def test_a_bad_option_fails_the_parent_and_starts_no_child(call, minutes, options, message):
     """RUN-CHILD-OPTIONS"""

@@ -4,7 +4,6 @@ import asyncio
 from contextlib import suppress
 
 import pytest
-from combining import in_turn
 from shop import HOUR, Shop, Without
 
 from durable_conformance.memory import MemoryDurable
@@ -110,10 +109,8 @@ def crashing(write, real):
     return call
 
 
-@in_turn(
-    pytest.mark.parametrize("ending", ["return", "again", "cancel", "delete"]),
-    pytest.mark.parametrize("write", ["parent:", "input", "child:ship"]),
-)
+@pytest.mark.parametrize("ending", ["return", "again", "cancel", "delete"])
+@pytest.mark.parametrize("write", ["parent:", "input", "child:ship"])
 async def test_a_child_whose_start_met_a_crash_ends(monkeypatch, write, ending):
     """RUN-CHILD-ORPHAN: also if no later pass makes the call."""
     shop = Shop()
@@ -161,10 +158,8 @@ async def test_a_child_that_a_stalled_worker_starts_after_a_delete_ends(monkeypa
     assert await unfinished(shop) == []
 
 
-@in_turn(
-    pytest.mark.parametrize("many", [False, True], ids=["grandchild", "groups"]),
-    pytest.mark.parametrize("ending", ["again", "delete", "deadline"]),
-)
+@pytest.mark.parametrize("many", [False, True], ids=["grandchild", "groups"])
+@pytest.mark.parametrize("ending", ["again", "delete", "deadline"])
 async def test_all_descendants_end(ending, many):
     """RUN-CHILD-ORPHAN: of `run.child` and of `run.children`."""
     shop = Shop()
@@ -314,10 +309,8 @@ async def elder(run: Run):
     await run.child("it", "starter/1", returns=object)
 
 
-@in_turn(
-    pytest.mark.parametrize("ending", [cancel, delete]),
-    pytest.mark.parametrize("write", ["parent:", "input", "child:all 0"]),
-)
+@pytest.mark.parametrize("ending", [cancel, delete])
+@pytest.mark.parametrize("write", ["parent:", "input", "child:all 0"])
 async def test_a_grandchild_that_needs_its_input_ends_after_a_crash(monkeypatch, write, ending):
     """RUN-CHILD-ORPHAN: the pass after the crash is cancelled, and completes no start."""
     shop = Shop()

@@ -4,7 +4,6 @@ import asyncio
 import random
 
 import pytest
-from combining import in_turn
 from polling import until
 from shop import HOUR, Shop
 from workbench import split
@@ -235,11 +234,9 @@ async def test_a_cancellation_reaches_the_children_in_slots_of_other_groups():
     assert {listed.state for listed in await workflows(shop.store)} == {"finished"}
 
 
-@in_turn(
-    pytest.mark.parametrize("sellers", [12, 24]),
-    pytest.mark.parametrize("record", ["offer", "answer", "given"]),
-    pytest.mark.parametrize("is_written", [False, True]),
-)
+@pytest.mark.parametrize("sellers", [12, 24])
+@pytest.mark.parametrize("record", ["offer", "answer", "given"])
+@pytest.mark.parametrize("is_written", [False, True])
 async def test_a_slot_outlasts_a_crash_in_its_handover(sellers, record, is_written, monkeypatch):
     """RUN-CHILDREN-STUCK: it is neither lost nor doubled."""
     shop = Payouts(sellers, 3, stuck=range(0, sellers, 3))

@@ -6,7 +6,6 @@ from contextlib import suppress
 from datetime import timedelta
 
 import pytest
-from combining import in_turn
 from garbage import collecting_own_garbage
 
 from durable_core import Completed
@@ -46,10 +45,8 @@ async def test_await_that_is_forgotten_is_an_error(probe: Probe, name: str) -> N
     assert await probe.keys() == ["charge"]
 
 
-@in_turn(
-    pytest.mark.parametrize("use", [bool, str, "{}".format]),
-    pytest.mark.parametrize("name", [*CALLS, "run.input(...)"]),
-)
+@pytest.mark.parametrize("use", [bool, str, "{}".format])
+@pytest.mark.parametrize("name", [*CALLS, "run.input(...)"])
 async def test_await_that_is_forgotten_is_an_error_before_the_body_goes_on(
     probe: Probe, name: str, use: Callable[[object], object]
 ) -> None:

@@ -3,7 +3,6 @@
 from itertools import count
 
 import pytest
-from combining import in_turn
 from crashed_races import CALLS, ID, QUOTE, crash, end_child, first_of, quote
 from shop import HOUR, Shop
 
@@ -11,11 +10,9 @@ from durable_core import Cancelled, Finished
 from durable_flow.runtime import Again, revive, send, signal, start
 
 
-@in_turn(
-    pytest.mark.parametrize("is_timer_first", [True, False]),
-    pytest.mark.parametrize("timer", ["sleep", "timeout"]),
-    pytest.mark.parametrize("winner", ["signal", "message", "child", "cancellable child"]),
-)
+@pytest.mark.parametrize("is_timer_first", [True, False])
+@pytest.mark.parametrize("timer", ["sleep", "timeout"])
+@pytest.mark.parametrize("winner", ["signal", "message", "child", "cancellable child"])
 async def test_a_race_keeps_its_winner_after_a_crash_at_any_write(winner, timer, is_timer_first):
     """RUN-ORDER-FIRST, RUN-CHILD-UNRECORDED"""
     names = (timer, winner) if is_timer_first else (winner, timer)

@@ -3,7 +3,6 @@
 import asyncio
 
 import pytest
-from combining import in_turn
 from orders import HOUR, ORDER, Orders
 
 from durable_conformance.testing import replay
@@ -50,7 +49,8 @@ async def has_an_early_signal(store):
 STATES = pytest.mark.parametrize("state", [is_open, is_answered, has_a_signal, has_an_early_signal])
 
 
-@in_turn(STATES, pytest.mark.parametrize("options", [{}, {"timeout": HOUR, "default": False}]))
+@STATES
+@pytest.mark.parametrize("options", [{}, {"timeout": HOUR, "default": False}])
 async def test_a_renamed_wait_is_reported(shop, state, options):
     """RUN-REPLAY-WAIT"""
     await shop.run(version(shop))
@@ -61,17 +61,15 @@ async def test_a_renamed_wait_is_reported(shop, state, options):
     assert "keep its name" in str(replayed)
 
 
-@in_turn(
-    STATES,
-    pytest.mark.parametrize(
-        "beside",
-        [
-            lambda run: run.awaiting("paid", bool),
-            lambda run: run.sleep("deadline", 100 * HOUR),
-            lambda run: run.step("mail", fail, retry=Retry(first=HOUR, most=HOUR, attempts=100)),
-        ],
-        ids=["a wait", "a sleep", "a step"],
-    ),
+@STATES
+@pytest.mark.parametrize(
+    "beside",
+    [
+        lambda run: run.awaiting("paid", bool),
+        lambda run: run.sleep("deadline", 100 * HOUR),
+        lambda run: run.step("mail", fail, retry=Retry(first=HOUR, most=HOUR, attempts=100)),
+    ],
+    ids=["a wait", "a sleep", "a step"],
 )
 async def test_a_renamed_wait_beside_another_call_is_reported(shop, state, beside):
     await shop.run(version(shop, beside=beside))
@@ -97,20 +95,18 @@ async def add_a_wait_behind_a_patch(run: Run) -> None:
         await run.awaiting("reviewed", bool)
 
 
-@in_turn(
-    STATES,
-    pytest.mark.parametrize(
-        "change",
-        [
-            {},
-            {"before": add_a_step},
-            {"before": add_a_sleep},
-            {"before": add_a_wait_behind_a_patch},
-            {"beside": lambda run: run.awaiting("reviewed", bool)},
-            {"timeout": HOUR, "default": False},
-        ],
-        ids=["none", "step", "sleep", "patched wait", "parallel wait", "timeout"],
-    ),
+@STATES
+@pytest.mark.parametrize(
+    "change",
+    [
+        {},
+        {"before": add_a_step},
+        {"before": add_a_sleep},
+        {"before": add_a_wait_behind_a_patch},
+        {"beside": lambda run: run.awaiting("reviewed", bool)},
+        {"timeout": HOUR, "default": False},
+    ],
+    ids=["none", "step", "sleep", "patched wait", "parallel wait", "timeout"],
 )
 async def test_a_change_that_keeps_the_open_wait_fits(shop, state, change):
     """RUN-REPLAY-WAIT"""

@@ -8,7 +8,6 @@ from functools import partial
 from unittest import mock
 
 import pytest
-from combining import in_turn
 
 from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
@@ -68,7 +67,8 @@ async def passes_of(call):
     return seen, await result(store, "w")
 
 
-@in_turn(FUNCTIONS, SPECS)
+@FUNCTIONS
+@SPECS
 async def test_the_mock_is_called_once_and_its_result_keeps_its_type(name, spec, caplog):
     """RUN-VALUE-MOCK: on every pass."""
     with mock.patch.object(HERE, name, return_value=PAID, **spec) as fake:
@@ -78,7 +78,8 @@ async def test_the_mock_is_called_once_and_its_result_keeps_its_type(name, spec,
     assert not caplog.records
 
 
-@in_turn(FUNCTIONS, SPECS)
+@FUNCTIONS
+@SPECS
 async def test_a_mock_without_a_return_value_returns_none(name, spec):
     """RUN-VALUE-MOCK: its default is another mock, which cannot be stored."""
     with mock.patch.object(HERE, name, **spec):

@@ -4,7 +4,6 @@ import asyncio
 from datetime import timedelta
 
 import pytest
-from combining import in_turn
 from workbench import Workbench
 
 from durable_conformance.testing import crash_everywhere
@@ -53,19 +52,17 @@ def calling(function, **options):
     return body
 
 
-@in_turn(
-    pytest.mark.parametrize("kind", ["plain", "asynchronous"]),
-    pytest.mark.parametrize(
-        ("errors", "ended", "runs"),
-        [
-            ([ConnectionError(), OSError()], "done", 3),
-            ([OSError()] * 3, "OSError", 3),
-            ([ValueError()], "ValueError", 1),
-            ([OSError(), KeyError()], "KeyError", 2),
-            ([ExceptionGroup("", [OSError(), ExceptionGroup("", [TimeoutError()])])], "done", 2),
-            ([ExceptionGroup("", [OSError(), ValueError()])], "ExceptionGroup", 1),
-        ],
-    ),
+@pytest.mark.parametrize("kind", ["plain", "asynchronous"])
+@pytest.mark.parametrize(
+    ("errors", "ended", "runs"),
+    [
+        ([ConnectionError(), OSError()], "done", 3),
+        ([OSError()] * 3, "OSError", 3),
+        ([ValueError()], "ValueError", 1),
+        ([OSError(), KeyError()], "KeyError", 2),
+        ([ExceptionGroup("", [OSError(), ExceptionGroup("", [TimeoutError()])])], "done", 2),
+        ([ExceptionGroup("", [OSError(), ValueError()])], "ExceptionGroup", 1),
+    ],
 )
 async def test_only_the_named_exceptions_are_retried(kind, errors, ended, runs):
     """RUN-RETRY-ON: any other raises `StepFailed` at once."""

@@ -12,7 +12,6 @@ from datetime import timedelta
 
 import pytest
 import sentry_sdk
-from combining import in_turn
 from sentry_sdk.integrations.asyncio import patch_asyncio
 from tracking import functions_in, sentry
 
@@ -119,11 +118,9 @@ def resetting():
 
 
 @pytest.mark.parametrize("function", [bind_and_fail, bind_and_fail_async])
-@in_turn(
-    pytest.mark.parametrize("retry", [None, Retry(attempts=2)], ids=["by the worker", "by itself"]),
-    pytest.mark.parametrize("around", [nullcontext, resetting]),
-    pytest.mark.parametrize("log_messages", [True, False]),
-)
+@pytest.mark.parametrize("retry", [None, Retry(attempts=2)], ids=["by the worker", "by itself"])
+@pytest.mark.parametrize("around", [nullcontext, resetting])
+@pytest.mark.parametrize("log_messages", [True, False])
 async def test_a_failure_has_only_what_its_own_attempt_has_bound(
     function, retry, around, log_messages
 ):

@@ -220,11 +220,9 @@ async def greeted(store, policy=None):
     return await result(store, ID)
 
 
-@in_turn(
-    pytest.mark.parametrize("is_moment", [False, True]),
-    pytest.mark.parametrize("old", [None, HOUR, 9 * HOUR]),
-    POLICIES,
-)
+@pytest.mark.parametrize("is_moment", [False, True])
+@pytest.mark.parametrize("old", [None, HOUR, 9 * HOUR])
+@POLICIES
 async def test_the_next_run_has_the_delay_of_its_message(store, clock, policy, old, is_moment):
     """RUN-SEND-OPTIONS: it counts from the message, however late the last run ends."""
     await start(store, ID, "old", delay=old)

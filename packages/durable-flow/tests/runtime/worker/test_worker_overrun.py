@@ -6,7 +6,6 @@ from contextlib import asynccontextmanager
 from datetime import timedelta
 
 import pytest
-from combining import in_turn
 from polling import until
 
 from durable_conformance.clock import ManualClock
@@ -136,10 +135,8 @@ async def test_the_log_warns_before_the_budget_ends(caplog, is_async, within, qu
         assert await result(store, "report/1", wait=LONG) == Finished(1)
 
 
-@in_turn(
-    pytest.mark.parametrize("options", [{}, {"at_most_once": True}, {"retry": Retry()}]),
-    pytest.mark.parametrize("redeliveries", [0, 1, 8]),
-)
+@pytest.mark.parametrize("options", [{}, {"at_most_once": True}, {"retry": Retry()}])
+@pytest.mark.parametrize("redeliveries", [0, 1, 8])
 async def test_a_late_result_is_kept(caplog, options, redeliveries):
     """RUN-WORK-OVERRUN: however often the same worker has got the workflow meanwhile."""
     store, export = Store(), Export()

@@ -137,10 +137,8 @@ async def test_no_other_work_begins_either(monkeypatch, name):
         assert not await store.checkpointer.load("hotel/2")
 
 
-@in_turn(
-    pytest.mark.parametrize(("cancellable", "end"), [(True, "release"), (False, "confirm")]),
-    pytest.mark.parametrize("drop", DROPS),
-)
+@pytest.mark.parametrize(("cancellable", "end"), [(True, "release"), (False, "confirm")])
+@pytest.mark.parametrize("drop", DROPS)
 @in_virtual_time
 async def test_a_held_workflow_goes_on_once_its_call_says_what_it_means(
     monkeypatch, drop, cancellable, end
@@ -287,10 +285,10 @@ async def awaits_its_result(trip, run):
     await result_of(run, "ended", "hotel/1", str)
 
 
+@pytest.mark.parametrize("drop", [fail_group, time_out])
 @in_turn(
     pytest.mark.parametrize("cache", CACHES),
     pytest.mark.parametrize("then", [awaits_it_again, awaits_it_beside_a_step, awaits_its_result]),
-    pytest.mark.parametrize("drop", [fail_group, time_out]),
 )
 @in_virtual_time
 async def test_twin_a_workflow_that_waits_for_the_child_again_goes_on(

@@ -19,8 +19,8 @@ def shop(policy):
     return Shop(policy)
 
 
+@KINDS
 @in_turn(
-    KINDS,
     pytest.mark.parametrize(
         ("steps", "missed"),
         [

@@ -294,11 +294,8 @@ async def test_a_task_that_awaits_the_branch_does_not_hide_the_cancellation(shop
     assert await cancelled(shop, order) == CANCELLED
 
 
-@in_turn(
-    pytest.mark.parametrize("log", [log_exception, log_result]),
-    pytest.mark.parametrize("beside", ["a shielded sleep", "a race", "an event"]),
-    POLICIES,
-)
+@pytest.mark.parametrize("log", [log_exception, log_result])
+@in_turn(pytest.mark.parametrize("beside", ["a shielded sleep", "a race", "an event"]), POLICIES)
 async def test_a_function_that_runs_again_after_such_a_callback_begins_nothing(shop, log, beside):
     """RUN-CANCEL-BRANCHES, RUN-CANCEL-RACE: it does not wait in a call of its own."""
 
@@ -430,11 +427,9 @@ async def test_a_function_at_an_event_gets_it_although_another_task_has_read_it(
     assert await cancelled(shop, order) == CANCELLED
 
 
-@in_turn(
-    pytest.mark.parametrize("log", [log_exception, log_result]),
-    pytest.mark.parametrize("read", ["exception", "result", "gather"]),
-    POLICIES,
-)
+@pytest.mark.parametrize("log", [log_exception, log_result])
+@pytest.mark.parametrize("read", ["exception", "result", "gather"])
+@POLICIES
 async def test_a_function_that_reads_such_a_task_has_heard_of_it(shop, log, read):
     """RUN-CANCEL-BRANCHES, RUN-CANCEL-RACE: and the task has its own methods back at the end."""
     approvals = []

@@ -46,11 +46,8 @@ async def in_race(*legs):
         task.cancel()
 
 
-@in_turn(
-    pytest.mark.parametrize("together", [in_group, in_race, asyncio.gather]),
-    pytest.mark.parametrize("away", "ab"),
-    POLICIES,
-)
+@pytest.mark.parametrize("away", "ab")
+@in_turn(pytest.mark.parametrize("together", [in_group, in_race, asyncio.gather]), POLICIES)
 async def test_no_other_branch_gets_it_while_a_cleanup_waits_for_its_retry(shop, together, away):
     """RUN-CANCEL-CLEANUP"""
 

@@ -112,7 +112,8 @@ async def test_an_unread_record_delays_the_cleanup_only_for_some_attempts(shop):
     assert (await result(shop.store, "order/1"), shop.done) == (CANCELLED, ["charge", "refund"])
 
 
-@in_turn(pytest.mark.parametrize("error", [GiveUp("no"), KeyError("no")]), SHOPS)
+@pytest.mark.parametrize("error", [GiveUp("no"), KeyError("no")])
+@SHOPS
 async def test_a_body_that_fails_by_itself_stays_failed_until_it_is_dismissed(shop, error, caplog):
     """RUN-CANCEL-REFUSED, RUN-CANCEL-DISMISS: what it has compensated is not compensated again."""
 
@@ -154,7 +155,8 @@ async def test_twin_a_body_without_a_handler_ends_as_cancelled(shop, caplog):
     assert "order/1: ends as cancelled without further cleanup" in caplog.text
 
 
-@in_turn(pytest.mark.parametrize("way_on", [cancel, revive]), SHOPS)
+@pytest.mark.parametrize("way_on", [cancel, revive])
+@SHOPS
 async def test_fixed_code_runs_the_cleanup_of_a_refused_cancellation(shop, way_on):
     """RUN-CANCEL-REFUSED"""
 
@@ -171,7 +173,8 @@ async def test_fixed_code_runs_the_cleanup_of_a_refused_cancellation(shop, way_o
     assert (await result(shop.store, "order/1"), shop.done) == (CANCELLED, ["charge", "refund"])
 
 
-@in_turn(pytest.mark.parametrize("way_on", ["fix", "dismiss"]), SHOPS)
+@pytest.mark.parametrize("way_on", ["fix", "dismiss"])
+@SHOPS
 async def test_code_that_fails_above_its_recorded_steps_stays_failed(shop, way_on):
     """RUN-CANCEL-REFUSED"""
 
@@ -241,7 +244,8 @@ async def test_a_cleanup_that_fails_stays_visible(shop):
     assert await result(shop.store, "order/1") == Failed("declined")
 
 
-@in_turn(pytest.mark.parametrize("moment", ["step", "acknowledgement"]), SHOPS)
+@pytest.mark.parametrize("moment", ["step", "acknowledgement"])
+@SHOPS
 async def test_a_cancellation_that_races_with_the_failure_counts(shop, monkeypatch, moment):
     """RUN-CANCEL-FAILED: `cancel` finds nothing to revive yet."""
     fail = shop.store.fail
@@ -261,7 +265,8 @@ async def test_a_cancellation_that_races_with_the_failure_counts(shop, monkeypat
     assert (await result(shop.store, "order/1"), shop.done) == (CANCELLED, ["charge", "refund"])
 
 
-@in_turn(pytest.mark.parametrize("top", ["none", "fails too", "carries on"]), SHOPS)
+@pytest.mark.parametrize("top", ["none", "fails too", "carries on"])
+@SHOPS
 async def test_a_cancellation_reaches_the_children_of_a_failed_workflow(shop, top):
     """RUN-CANCEL-FAILED: also from that workflow's parent."""
 

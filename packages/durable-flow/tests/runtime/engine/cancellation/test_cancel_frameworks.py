@@ -138,11 +138,8 @@ async def cancel_before(shop, *layers, is_beside_a_wait):
     return shop.done
 
 
-@in_turn(
-    pytest.mark.parametrize("is_beside_a_wait", [False, True]),
-    pytest.mark.parametrize("inner", [*BLOCKS, *SHIELDS]),
-    POLICIES,
-)
+@pytest.mark.parametrize("is_beside_a_wait", [False, True])
+@in_turn(pytest.mark.parametrize("inner", [*BLOCKS, *SHIELDS]), POLICIES)
 async def test_a_framework_protects_nothing(shop, inner, is_beside_a_wait, caplog):
     """RUN-CANCEL-FRAMEWORK"""
     done = await cancel_before(shop, of_framework(inner), is_beside_a_wait=is_beside_a_wait)

@@ -27,11 +27,8 @@ def shop(policy):
     return Orders(policy)
 
 
-@in_turn(
-    pytest.mark.parametrize("is_cancelled", [False, True]),
-    pytest.mark.parametrize("around", AROUND),
-    POLICIES,
-)
+@pytest.mark.parametrize("is_cancelled", [False, True])
+@in_turn(pytest.mark.parametrize("around", AROUND), POLICIES)
 async def test_a_future_of_the_workflow_is_like_its_events(shop, around, is_cancelled, caplog):
     """RUN-SUSPEND-OUTSIDE, RUN-CANCEL-BRANCHES: also if the cleanup takes a second pass."""
 

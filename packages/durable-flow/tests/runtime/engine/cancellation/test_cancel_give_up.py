@@ -150,7 +150,8 @@ FAILURES = pytest.mark.parametrize(
 )
 
 
-@in_turn(FAILURES, pytest.mark.parametrize("is_wrapped", [False, True]), POLICIES)
+@pytest.mark.parametrize("is_wrapped", [False, True])
+@in_turn(FAILURES, POLICIES)
 async def test_a_failure_that_was_raised_again_can_be_given_up(shop, ship, is_wrapped, caplog):
     """RUN-CANCEL-GIVE-UP: also after a wrong name, which is no second `cancel`."""
     order = refunding(shop, raising_again(ship, is_wrapped=is_wrapped), {"retry": SLOWLY})
@@ -174,7 +175,8 @@ async def test_a_second_plain_cancel_does_not_compensate_twice(shop, ship):
     assert shop.done == ["other"]
 
 
-@in_turn(FAILURES, pytest.mark.parametrize("has_later_step", [False, True]), POLICIES)
+@pytest.mark.parametrize("has_later_step", [False, True])
+@in_turn(FAILURES, POLICIES)
 async def test_a_step_can_be_given_up_after_cancelled_was_raised(shop, ship, has_later_step):
     """RUN-CANCEL-GIVE-UP"""
 
@@ -381,7 +383,8 @@ REFUNDS = pytest.mark.parametrize(
 )
 
 
-@in_turn(OPTIONS, REFUNDS, POLICIES)
+@OPTIONS
+@in_turn(REFUNDS, POLICIES)
 async def test_reviving_after_the_deadline_runs_no_step_whose_failure_was_compensated(
     shop, saga, options
 ):

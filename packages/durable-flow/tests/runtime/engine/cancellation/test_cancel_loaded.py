@@ -165,10 +165,9 @@ async def directly(work):
     return await work
 
 
+@pytest.mark.parametrize("read", READS)
 @in_turn(
-    pytest.mark.parametrize("read", READS),
-    pytest.mark.parametrize("way", [directly, asyncio.gather, asyncio.shield, in_group]),
-    POLICIES,
+    pytest.mark.parametrize("way", [directly, asyncio.gather, asyncio.shield, in_group]), POLICIES
 )
 async def test_twin_a_cleanup_runs_to_its_end_after_a_read(shop, read, way):
     """RUN-CANCEL-LOADED: also one that takes longer than the interval of the polls."""
@@ -289,11 +288,9 @@ async def test_twin_a_deadline_ends_a_loop_of_reads(shop):
     assert shop.done == ["trade", "trade"]
 
 
-@in_turn(
-    pytest.mark.parametrize("read", ["pending", "receive", "backlog"]),
-    pytest.mark.parametrize("is_in_cleanup", [True, False]),
-    POLICIES,
-)
+@pytest.mark.parametrize("read", ["pending", "receive", "backlog"])
+@pytest.mark.parametrize("is_in_cleanup", [True, False])
+@POLICIES
 async def test_twin_a_later_message_is_handled_once(shop, read, is_in_cleanup):
     """RUN-CANCEL-INBOX"""
 

@@ -16,10 +16,10 @@ def room(run):
     return run.child("room", "room/1", returns=str)
 
 
+@pytest.mark.parametrize("is_gathered", [True, False])
 @in_turn(
     pytest.mark.parametrize("cache", CACHES),
     pytest.mark.parametrize("crash_at", [None, 0.5, 1.6, 3]),
-    pytest.mark.parametrize("is_gathered", [True, False]),
 )
 @in_virtual_time
 async def test_a_child_is_cancelled_while_its_parent_runs_a_step(is_gathered, crash_at, cache):

@@ -75,11 +75,8 @@ UNSEEN = [
 ]
 
 
-@in_turn(
-    pytest.mark.parametrize("race", UNSEEN),
-    pytest.mark.parametrize("has_step", [True, False]),
-    POLICIES,
-)
+@pytest.mark.parametrize("has_step", [True, False])
+@in_turn(pytest.mark.parametrize("race", UNSEEN), POLICIES)
 async def test_a_race_that_has_not_seen_it_does_not_go_on(shop, race, has_step, caplog):
     """RUN-CANCEL-SEEN: its next call raises `Cancelled`, or its `return` does."""
 
@@ -203,6 +200,7 @@ async def by_asking(run):
     done.pop().exception()
 
 
+@pytest.mark.parametrize("in_task", [False, True])
 @in_turn(
     pytest.mark.parametrize(
         "way",
@@ -214,7 +212,6 @@ async def by_asking(run):
             until_the_first_exception,
         ],
     ),
-    pytest.mark.parametrize("in_task", [False, True]),
     POLICIES,
 )
 async def test_going_on_after_it_was_only_returned_fails_the_workflow(shop, way, in_task):

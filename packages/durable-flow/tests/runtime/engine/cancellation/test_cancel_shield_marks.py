@@ -97,7 +97,8 @@ async def test_a_shield_whose_worker_has_stopped_is_not_refunded(shop, shielded)
     assert shop.done == ["ship", "ship"]
 
 
-@in_turn(SHIELDS, pytest.mark.parametrize("has_bug", [False, True]), POLICIES)
+@pytest.mark.parametrize("has_bug", [False, True])
+@in_turn(SHIELDS, POLICIES)
 async def test_a_shield_does_not_begin_after_a_signal_or_a_fix(shop, shielded, has_bug):
     """RUN-CANCEL-SHIELD-BEGUN"""
 

@@ -6,7 +6,6 @@ from itertools import count
 
 import anyio
 import pytest
-from combining import in_turn
 from timed_orders import CANCELLED, TimedOrders
 from timed_world import CACHES, W, answered, in_virtual_time, now, seconds
 
@@ -126,12 +125,10 @@ def of_a_library(run):
     return hooks.waits.call("parcel", look)
 
 
-@in_turn(
-    pytest.mark.parametrize("is_told_first", [False, True]),
-    pytest.mark.parametrize(
-        ("work", "crash_at"),
-        [(child, 6), *((one, None) for one in [child, acknowledged, end_of_another, of_a_library])],
-    ),
+@pytest.mark.parametrize("is_told_first", [False, True])
+@pytest.mark.parametrize(
+    ("work", "crash_at"),
+    [(child, 6), *((one, None) for one in [child, acknowledged, end_of_another, of_a_library])],
 )
 @in_virtual_time
 async def test_a_cleanup_waits_no_longer_than_the_timeout(work, crash_at, is_told_first):
@@ -185,11 +182,9 @@ async def in_group(run, duration):
         group.create_task(cleaning_up(run, duration, "child"))
 
 
-@in_turn(
-    pytest.mark.parametrize("crash_at", [None, 6]),
-    pytest.mark.parametrize(
-        "body", [beside_a_wait, in_a_branch, in_a_shielded_branch, in_gather, in_group]
-    ),
+@pytest.mark.parametrize("crash_at", [None, 6])
+@pytest.mark.parametrize(
+    "body", [beside_a_wait, in_a_branch, in_a_shielded_branch, in_gather, in_group]
 )
 @in_virtual_time
 async def test_a_function_that_has_ended_waits_no_longer_than_the_timeout(body, crash_at):

@@ -53,10 +53,8 @@ async def check_transfer(shop, shield, cancel_at, crash_at=None):
     assert await replay(shop.store, W, order)
 
 
-@in_turn(
-    pytest.mark.parametrize("cancel_at", [1.1, 4]),
-    pytest.mark.parametrize("shield", [in_shield, in_shielded_gather, in_scope]),
-)
+@pytest.mark.parametrize("cancel_at", [1.1, 4])
+@pytest.mark.parametrize("shield", [in_shield, in_shielded_gather, in_scope])
 @in_virtual_time
 async def test_a_shielded_branch_runs_to_its_end(shield, cancel_at):
     """RUN-CANCEL-SHIELD: it returns its result, and the next call raises `Cancelled`."""
@@ -64,9 +62,8 @@ async def test_a_shielded_branch_runs_to_its_end(shield, cancel_at):
 
 
 @pytest.mark.parametrize("cancel_at", [1.1, 3])
-@in_turn(
-    pytest.mark.parametrize("crash_at", [None, 3.5]), pytest.mark.parametrize("options", STARTS)
-)
+@pytest.mark.parametrize("crash_at", [None, 3.5])
+@pytest.mark.parametrize("options", STARTS)
 @in_virtual_time
 async def test_a_task_that_bypasses_the_loop_is_in_the_shield_of_its_creator(
     options, crash_at, cancel_at
@@ -187,11 +184,8 @@ async def test_a_heartbeat_goes_on_while_others_work(work, crash_at, cache):
     assert await replay(shop.store, W, order)
 
 
-@in_turn(
-    pytest.mark.parametrize("cache", CACHES),
-    pytest.mark.parametrize("crash_at", CRASHES),
-    pytest.mark.parametrize("cancel_at", [1.1, 5]),
-)
+@pytest.mark.parametrize("cancel_at", [1.1, 5])
+@in_turn(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("crash_at", CRASHES))
 @in_virtual_time
 async def test_a_shielded_child_is_a_cleanup(cancel_at, crash_at, cache):
     """RUN-CANCEL-SHIELD: the cancellation comes before the cleanup, or during it."""
@@ -225,10 +219,8 @@ async def in_group(*branches):
             group.create_task(branch)
 
 
-@in_turn(
-    pytest.mark.parametrize("crash_at", [None, 3, 6.5]),
-    pytest.mark.parametrize("together", [in_gather, in_group]),
-)
+@pytest.mark.parametrize("crash_at", [None, 3, 6.5])
+@pytest.mark.parametrize("together", [in_gather, in_group])
 @in_virtual_time
 async def test_each_branch_has_its_shielded_cleanup(together, crash_at):
     """RUN-CANCEL-SHIELD-BESIDE: the first one that ends raises `Cancelled` in the function."""
@@ -307,10 +299,8 @@ async def shielded_retry(shop, run):
     await shop.step(run, "credit")
 
 
-@in_turn(
-    pytest.mark.parametrize("crash_at", [None, 3]),
-    pytest.mark.parametrize("work", [shielded_child, shielded_steps, shielded_retry]),
-)
+@pytest.mark.parametrize("crash_at", [None, 3])
+@pytest.mark.parametrize("work", [shielded_child, shielded_steps, shielded_retry])
 @in_virtual_time
 async def test_a_function_that_has_ended_waits_for_its_shield(work, crash_at):
     """RUN-CANCEL-SHIELD-BESIDE"""

@@ -4,7 +4,6 @@ import asyncio
 from contextlib import suppress
 
 import pytest
-from combining import in_turn
 from orders import HOUR, ORDER, Orders
 
 from durable_core import Cancelled, Finished, GiveUp, StepFailed
@@ -119,10 +118,8 @@ async def test_a_child_is_cancelled_although_its_parent_stays_failed(change, pau
     assert shop.done == ["reserve", "charge", "refund", "release"]
 
 
-@in_turn(
-    each_change,
-    pytest.mark.parametrize("around", [in_a_shield, in_a_shielded_branch, past_a_finish]),
-)
+@each_change
+@pytest.mark.parametrize("around", [in_a_shield, in_a_shielded_branch, past_a_finish])
 async def test_a_shielded_child_goes_on(change, around):
     """RUN-CANCEL-UNREACHED-CHILD"""
     shop = Shop()
@@ -168,11 +165,9 @@ async def beside_a_finish(shop, run, child):
         await shipping
 
 
-@in_turn(
-    each_change,
-    pytest.mark.parametrize(
-        "around", [in_a_late_shield, in_a_late_shield_of_its_group, beside_a_finish]
-    ),
+@each_change
+@pytest.mark.parametrize(
+    "around", [in_a_late_shield, in_a_late_shield_of_its_group, beside_a_finish]
 )
 async def test_a_child_that_was_shielded_later_goes_on(change, around):
     """RUN-CANCEL-LATE-SHIELD"""
@@ -233,18 +228,16 @@ async def beside_a_finish_on(shop, run, child):
         await shipping
 
 
-@in_turn(
-    each_change,
-    pytest.mark.parametrize(
-        "around",
-        [
-            before_its_shield,
-            beside_another_shield,
-            outside_the_finished_block,
-            beside_a_refused_finish,
-            beside_a_finish_on,
-        ],
-    ),
+@each_change
+@pytest.mark.parametrize(
+    "around",
+    [
+        before_its_shield,
+        beside_another_shield,
+        outside_the_finished_block,
+        beside_a_refused_finish,
+        beside_a_finish_on,
+    ],
 )
 async def test_twin_a_child_that_nothing_has_shielded_is_cancelled(change, around):
     """RUN-CANCEL-LATE-SHIELD"""

@@ -94,11 +94,8 @@ async def time_out(run):
 DROPS = [lose_race, fail_group, catch_step, time_out]
 
 
-@in_turn(
-    pytest.mark.parametrize("cache", CACHES),
-    pytest.mark.parametrize("then", ["step", "sleep"]),
-    pytest.mark.parametrize("drop", DROPS),
-)
+@pytest.mark.parametrize("then", ["step", "sleep"])
+@in_turn(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("drop", DROPS))
 @in_virtual_time
 async def test_a_child_is_cancelled_with_its_task(monkeypatch, caplog, drop, then, cache):
     """RUN-CHILD-CANCELLABLE"""
@@ -262,10 +259,8 @@ async def test_a_suspension_and_a_shutdown_cancel_no_child(monkeypatch, cache):
     assert trip.log == ["confirm"]
 
 
-@in_turn(
-    pytest.mark.parametrize("moment", [2 + tenth / 10 for tenth in range(12)]),
-    pytest.mark.parametrize("is_signalled", [False, True]),
-)
+@pytest.mark.parametrize("moment", [2 + tenth / 10 for tenth in range(12)])
+@pytest.mark.parametrize("is_signalled", [False, True])
 @in_virtual_time
 async def test_a_worker_may_stop_at_any_point(monkeypatch, moment, is_signalled):
     """RUN-CHILD-CANCELLABLE: also in the middle of the child's start."""

@@ -54,7 +54,9 @@ THROWS = pytest.mark.parametrize("throw", [stop_a_task, time_out])
 WAYS = pytest.mark.parametrize("way", [in_a_function, in_a_generator, in_an_exit])
 
 
-@in_turn(THROWS, WAYS, POLICIES)
+@THROWS
+@WAYS
+@POLICIES
 async def test_a_helper_of_a_cleanup_waits_for_the_retry(policy, way, throw):
     """RUN-CAUGHT-CLEANUP"""
     shop = Orders(policy)
@@ -95,7 +97,8 @@ async def test_a_helper_through_which_its_own_timeout_passes_waits_for_the_retry
     assert shop.done == ["ship", "release"]
 
 
-@in_turn(THROWS, WAYS, POLICIES)
+@THROWS
+@in_turn(WAYS, POLICIES)
 async def test_a_helper_may_wait_while_another_branch_has_overlooked_it(policy, way, throw):
     """RUN-CANCEL-RACE"""
     shop = Orders(policy)

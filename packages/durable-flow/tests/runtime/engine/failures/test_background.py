@@ -60,8 +60,8 @@ def with_reminder(shop, way=plainly):
     return order
 
 
+@pytest.mark.parametrize("is_plain", [False, True], ids=["async", "def"])
 @in_turn(
-    pytest.mark.parametrize("is_plain", [False, True], ids=["async", "def"]),
     pytest.mark.parametrize(
         "way", [plainly, through_gather, through_with, through_each, as_another_error]
     ),

@@ -82,11 +82,9 @@ async def by_group(branches):
             group.create_task(branch)
 
 
-@in_turn(
-    pytest.mark.parametrize("join", [by_gather, by_nested_gather, by_group]),
-    pytest.mark.parametrize("cleanup", [[], ["release"]]),
-    POLICIES,
-)
+@pytest.mark.parametrize("join", [by_gather, by_nested_gather, by_group])
+@pytest.mark.parametrize("cleanup", [[], ["release"]])
+@POLICIES
 async def test_a_sibling_that_gets_the_lock_of_a_failing_branch_records_nothing(
     shop, join, cleanup
 ):

@@ -4,7 +4,6 @@ import asyncio
 from contextlib import suppress
 
 import pytest
-from combining import in_turn
 from orders import Orders
 from shop import HOUR, Shop
 from timed_orders import TimedOrders
@@ -60,12 +59,10 @@ async def by_future(release):
     return asyncio.create_task(serve()), clean_up
 
 
-@in_turn(
-    pytest.mark.parametrize("delegate", [by_queue, by_future]),
-    pytest.mark.parametrize(
-        ("ending", "log"),
-        [("recovers", ["shipped", "released"]), ("fails", ["released"]), ("catches", ["released"])],
-    ),
+@pytest.mark.parametrize("delegate", [by_queue, by_future])
+@pytest.mark.parametrize(
+    ("ending", "log"),
+    [("recovers", ["shipped", "released"]), ("fails", ["released"]), ("catches", ["released"])],
 )
 async def test_a_cleanup_does_not_wait_for_a_task_that_was_held_back(tasks, delegate, ending, log):
     """RUN-CAUGHT-CLEANUP: it runs once, when the block really ends."""

@@ -5,7 +5,6 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
 import anyio
 import pytest
-from combining import in_turn
 from orders import HOUR, ORDER, Orders
 from timed_orders import TimedOrders
 from timed_world import in_virtual_time
@@ -148,10 +147,8 @@ def beside_a_slow_group(shop, open_group, is_member):
     return order
 
 
-@in_turn(
-    pytest.mark.parametrize("is_member", [True, False], ids=["in a task", "in the block"]),
-    pytest.mark.parametrize("open_group", [asyncio_group, anyio_group, subclass_in_a_stack]),
-)
+@pytest.mark.parametrize("is_member", [True, False], ids=["in a task", "in the block"])
+@pytest.mark.parametrize("open_group", [asyncio_group, anyio_group, subclass_in_a_stack])
 async def test_a_call_beside_a_task_group_that_is_failing_does_not_prevent_the_retry(
     open_group, is_member
 ):

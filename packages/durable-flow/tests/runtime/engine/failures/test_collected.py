@@ -54,9 +54,8 @@ async def collected_in_group(*branches):
     await in_group(raise_first(*branches))
 
 
-@in_turn(
-    pytest.mark.parametrize("failure", FAILURES), pytest.mark.parametrize("wait", WAITS), POLICIES
-)
+@pytest.mark.parametrize("failure", FAILURES)
+@in_turn(pytest.mark.parametrize("wait", WAITS), POLICIES)
 async def test_the_waiting_branch_ends_first(shop, failure, wait):
     """RUN-COLLECTED"""
     order = refunding(shop, failure, wait)
@@ -65,10 +64,8 @@ async def test_the_waiting_branch_ends_first(shop, failure, wait):
     assert (shop.tried["ship"], shop.tried["invoice"]) == (1, 1)
 
 
-@in_turn(
-    pytest.mark.parametrize("collect", [raise_first, raise_all, after_wait, collected_in_group]),
-    pytest.mark.parametrize("is_def", [False, True]),
-)
+@pytest.mark.parametrize("collect", [raise_first, raise_all, after_wait, collected_in_group])
+@pytest.mark.parametrize("is_def", [False, True])
 async def test_each_way_to_collect_waits_and_logs_it_once(collect, is_def, caplog):
     """RUN-COLLECTED"""
     shop = Shop(None)
@@ -90,11 +87,8 @@ async def test_each_way_to_collect_waits_and_logs_it_once(collect, is_def, caplo
     assert caplog.text.count("'ship' has failed, and the workflow first waits for") == 1
 
 
-@in_turn(
-    pytest.mark.parametrize("wait", WAITS),
-    pytest.mark.parametrize("is_cancelled", [False, True]),
-    POLICIES,
-)
+@pytest.mark.parametrize("is_cancelled", [False, True])
+@in_turn(pytest.mark.parametrize("wait", WAITS), POLICIES)
 async def test_it_waits_for_a_branch_and_for_a_signal_beside_it(shop, wait, is_cancelled):
     """RUN-COLLECTED"""
     order = refunding(shop, Shop.declared, wait, receipt)
@@ -136,11 +130,8 @@ async def test_it_waits_for_a_signal_and_not_for_a_task_in_the_background(caplog
     assert has_failed(await shop.work(order))
 
 
-@in_turn(
-    pytest.mark.parametrize("failure", FAILURES),
-    pytest.mark.parametrize("is_cancelled", [False, True]),
-    POLICIES,
-)
+@pytest.mark.parametrize("is_cancelled", [False, True])
+@in_turn(pytest.mark.parametrize("failure", FAILURES), POLICIES)
 async def test_twin_a_function_that_raises_the_suspension_first_waits_too(
     shop, failure, is_cancelled
 ):
@@ -195,10 +186,8 @@ async def test_the_form_in_the_warning_ends_a_poll_and_compensates_once(is_cance
     assert shop.done == ["pay back"]
 
 
-@in_turn(
-    pytest.mark.parametrize("failure", [Shop.declared, Shop.failed_child]),
-    pytest.mark.parametrize("join", [asyncio.gather, in_group, first_exception]),
-)
+@pytest.mark.parametrize("failure", [Shop.declared, Shop.failed_child])
+@pytest.mark.parametrize("join", [asyncio.gather, in_group, first_exception])
 async def test_twin_a_failure_that_is_not_collected_does_not_wait(failure, join):
     """RUN-COLLECTED: nor on a replay, nor for the sleep of a cleanup."""
     shop = Shop(None)
@@ -218,11 +207,9 @@ async def test_twin_a_failure_that_is_not_collected_does_not_wait(failure, join)
     assert has_failed(await shop.work(order, hours=1))
 
 
-@in_turn(
-    pytest.mark.parametrize("failure", FAILURES),
-    pytest.mark.parametrize("wait", WAITS),
-    pytest.mark.parametrize("has_ended", [False, True]),
-)
+@pytest.mark.parametrize("failure", FAILURES)
+@pytest.mark.parametrize("wait", WAITS)
+@pytest.mark.parametrize("has_ended", [False, True])
 async def test_cancel_raises_cancelled_at_the_failed_call(failure, wait, has_ended):
     """RUN-COLLECTED-CANCEL"""
     shop = Shop(None)
@@ -284,7 +271,8 @@ async def test_cancel_keeps_the_retry_of_a_cleanup_in_another_branch(shop):
     assert shop.done == ["rent", "connect", "refund"]
 
 
-@in_turn(pytest.mark.parametrize("failure", REVIVABLE), pytest.mark.parametrize("wait", WAITS))
+@pytest.mark.parametrize("failure", REVIVABLE)
+@pytest.mark.parametrize("wait", WAITS)
 async def test_twin_reviving_runs_the_failed_call_again(failure, wait):
     """RUN-COLLECTED-CANCEL"""
     shop = Shop(None)
@@ -399,11 +387,11 @@ async def test_the_next_branch_at_a_semaphore_compensates_nothing():
     async def order(run):
         semaphore = asyncio.Semaphore()
 
-        async def in_turn(branch, shop, run):
+        async def queued(branch, shop, run):
             async with semaphore:
                 await branch(shop, run)
 
-        await refunding(shop, partial(in_turn, Shop.exhausted), partial(in_turn, Shop.sleep))(run)
+        await refunding(shop, partial(queued, Shop.exhausted), partial(queued, Shop.sleep))(run)
 
     await shop.begin(order)
     await cancel(shop.store, ORDER, "enough")
@@ -411,11 +399,8 @@ async def test_the_next_branch_at_a_semaphore_compensates_nothing():
     assert shop.done == ["refund"]
 
 
-@in_turn(
-    pytest.mark.parametrize("collect", [raise_first, raise_all]),
-    pytest.mark.parametrize("outages", [0, 1, 2]),
-    POLICIES,
-)
+@pytest.mark.parametrize("collect", [raise_first, raise_all])
+@in_turn(pytest.mark.parametrize("outages", [0, 1, 2]), POLICIES)
 async def test_a_branch_cleans_up_beside_a_compensated_failure(shop, collect, outages):
     """RUN-COLLECTED-CANCEL: the charge comes only because the failure waits."""
     shop.outages["refund"] = outages

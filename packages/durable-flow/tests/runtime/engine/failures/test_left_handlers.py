@@ -6,7 +6,6 @@ from contextlib import suppress
 from itertools import count
 
 import pytest
-from combining import in_turn
 from killing import World
 from orders import HOUR, ORDER, Orders
 from timed_world import in_virtual_time
@@ -250,10 +249,8 @@ async def wait_and_fix(shop, order):
     return await shop.held()
 
 
-@in_turn(
-    pytest.mark.parametrize("is_handler_left", [False, True]),
-    pytest.mark.parametrize("form", [without_policy, in_task, in_each, beside_a_wait]),
-)
+@pytest.mark.parametrize("is_handler_left", [False, True])
+@pytest.mark.parametrize("form", [without_policy, in_task, in_each, beside_a_wait])
 async def test_a_fix_does_not_ship_after_the_steps_of_the_handler_have_ended(
     shop, form, is_handler_left
 ):

@@ -104,16 +104,15 @@ def report_eagerly(loop, coroutine, **options):
     return report_failures(loop, coroutine, **{**options, "eager_start": True})
 
 
+@pytest.mark.parametrize(
+    "factory",
+    [
+        report_failures,
+        report_eagerly,
+    ],
+)
 @in_turn(
-    pytest.mark.parametrize("begin", [in_a_task, in_a_task_of_a_task, behind_a_shield]),
-    pytest.mark.parametrize(
-        "factory",
-        [
-            report_failures,
-            report_eagerly,
-        ],
-    ),
-    POLICIES,
+    pytest.mark.parametrize("begin", [in_a_task, in_a_task_of_a_task, behind_a_shield]), POLICIES
 )
 async def test_that_of_a_task_factory(policy, factory, begin):
     """RUN-LOOP-ONLOOKER"""

@@ -111,11 +111,8 @@ async def test_every_pass_leaves_the_loop_alike(shop, shape, a, b, slow):
     assert len(shop.done) == len(set(shop.done))
 
 
-@in_turn(
-    pytest.mark.parametrize("shape", [sequence, task_group]),
-    pytest.mark.parametrize(("a", "b"), [(1, 2), (2, 1), (2, 2)]),
-    POLICIES,
-)
+@pytest.mark.parametrize("shape", [sequence, task_group])
+@in_turn(pytest.mark.parametrize(("a", "b"), [(1, 2), (2, 1), (2, 2)]), POLICIES)
 async def test_a_replay_has_no_round_left_if_several_steps_have_used_them_up(shop, shape, a, b):
     """RUN-CAUGHT: the group cancels the slow step whenever "a" raises."""
     shop.slow = "b"

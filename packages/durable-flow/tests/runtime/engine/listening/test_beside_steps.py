@@ -252,10 +252,8 @@ async def test_the_earlier_of_two_events_wins_a_race(monkeypatch, sent_first, te
         assert await world.result() == Finished(1 if sent_first == "signal" else 2)
 
 
-@in_turn(
-    pytest.mark.parametrize("fails_again", [False, True]),
-    pytest.mark.parametrize("timer", [None, "sleep", "asyncio.sleep"]),
-)
+@pytest.mark.parametrize("fails_again", [False, True])
+@pytest.mark.parametrize("timer", [None, "sleep", "asyncio.sleep"])
 @in_virtual_time
 async def test_the_end_of_a_revived_child_is_heard_beside_a_step(monkeypatch, timer, fails_again):
     """RUN-SUSPEND-LISTEN, RUN-LISTEN-TIMER"""

@@ -5,7 +5,6 @@ from contextlib import suppress
 
 import anyio
 import pytest
-from combining import in_turn
 from timed_orders import TimedOrders
 from timed_world import (
     CACHES,
@@ -167,10 +166,8 @@ async def test_a_failure_that_is_handled_beside_a_step_does_not_wait(handle):
     assert shop.ended["alert"] < 2.1
 
 
-@in_turn(
-    pytest.mark.parametrize("remedy", [None, "await", "cancel"]),
-    pytest.mark.parametrize("after_a_throw", [False, True]),
-)
+@pytest.mark.parametrize("remedy", [None, "await", "cancel"])
+@pytest.mark.parametrize("after_a_throw", [False, True])
 @in_virtual_time
 async def test_a_compensation_that_overtakes_its_step_is_logged(after_a_throw, remedy, caplog):
     """RUN-LISTEN-OVERTAKING: nothing shows beforehand that the branch will raise."""

@@ -55,7 +55,8 @@ async def test_a_stop_during_the_last_step_reaches_the_next_iteration(
 FACTORIES = [wrap_and_report, wrap_in_proxy, asyncio.eager_task_factory, wrap_eagerly]
 
 
-@in_turn(pytest.mark.parametrize("factory", FACTORIES), pytest.mark.parametrize("way", WAITS))
+@pytest.mark.parametrize("factory", FACTORIES)
+@pytest.mark.parametrize("way", WAITS)
 @in_virtual_time
 async def test_it_does_so_under_a_task_factory(monkeypatch, caplog, way, factory):
     """RUN-SIGNAL-UNSEEN, RUN-LOOP"""
@@ -97,12 +98,8 @@ async def by_gather(task):
     return bool(await asyncio.gather(task))
 
 
-@in_turn(
-    pytest.mark.parametrize(
-        "look", [by_await, by_done, by_result_after_cancel, by_wait, by_gather]
-    ),
-    pytest.mark.parametrize("way", WAITS),
-)
+@pytest.mark.parametrize("look", [by_await, by_done, by_result_after_cancel, by_wait, by_gather])
+@pytest.mark.parametrize("way", WAITS)
 @in_virtual_time
 async def test_what_the_workflow_has_looked_at_counts_once(monkeypatch, caplog, way, look):
     """RUN-SIGNAL-UNSEEN"""
@@ -179,10 +176,8 @@ async def with_cleanup(run):
     return ended
 
 
-@in_turn(
-    pytest.mark.parametrize("moment", [2.5, 4.5]),
-    pytest.mark.parametrize("body", [with_listener, with_task_group, with_cleanup]),
-)
+@pytest.mark.parametrize("moment", [2.5, 4.5])
+@pytest.mark.parametrize("body", [with_listener, with_task_group, with_cleanup])
 @in_virtual_time
 async def test_a_stop_that_a_listener_takes_during_the_last_step_is_logged(
     monkeypatch, caplog, body, moment

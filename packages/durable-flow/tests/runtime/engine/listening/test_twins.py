@@ -95,10 +95,8 @@ async def test_a_mistyped_signal_does_not_interrupt_a_step(monkeypatch, is_corre
     assert log == ["began", "ended"]
 
 
-@in_turn(
-    pytest.mark.parametrize("way", ["signal", "message"]),
-    pytest.mark.parametrize("duration", [0.48, 0.5, 0.52, 0.54, 0.56, 0.58, 0.6]),
-)
+@pytest.mark.parametrize("way", ["signal", "message"])
+@pytest.mark.parametrize("duration", [0.48, 0.5, 0.52, 0.54, 0.56, 0.58, 0.6])
 @in_virtual_time
 async def test_what_is_heard_just_as_the_step_ends_is_not_lost_by_again(monkeypatch, way, duration):
     wait, deliver = WAYS[way]

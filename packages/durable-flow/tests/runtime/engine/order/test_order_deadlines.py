@@ -7,7 +7,6 @@ from datetime import timedelta
 
 import anyio
 import pytest
-from combining import in_turn
 from shop import HOUR, SECOND, Shop
 
 from durable_core import Cancelled, Failed, Finished, Retry
@@ -116,7 +115,8 @@ async def test_a_timeout_around_a_wait_fires_at_its_deadline(limited):
     assert await order.end() == Finished("late")
 
 
-@in_turn(every_form, pytest.mark.parametrize("outage", [timedelta(0), DAY]))
+@every_form
+@pytest.mark.parametrize("outage", [timedelta(0), DAY])
 async def test_a_signal_in_time_wins(limited, outage):
     order = await Order().begin(lambda run: limited(run.awaiting("paid", str)))
     await order.signal("paid", "paid")
@@ -124,10 +124,8 @@ async def test_a_signal_in_time_wins(limited, outage):
     assert await order.end() == Finished("paid")
 
 
-@in_turn(
-    every_form,
-    pytest.mark.parametrize(("sleep", "outcome"), [(HOUR / 2, None), (2 * HOUR, "late")]),
-)
+@every_form
+@pytest.mark.parametrize(("sleep", "outcome"), [(HOUR / 2, None), (2 * HOUR, "late")])
 async def test_after_an_outage_the_earlier_deadline_wins(limited, sleep, outcome):
     order = await Order().begin(lambda run: limited(run.sleep("nap", sleep)))
     assert await order.after(DAY) == [outcome]
@@ -202,10 +200,8 @@ async def test_a_timeout_at_an_own_queue_fires_also_after_a_long_silence(idle_ro
     assert await order.end() == Finished("abc")
 
 
-@in_turn(
-    pytest.mark.parametrize("limited", [by_timeout, by_wait_for, by_anyio, by_wait]),
-    pytest.mark.parametrize("event", [None, "signal", "cancel"]),
-)
+@pytest.mark.parametrize("limited", [by_timeout, by_wait_for, by_anyio, by_wait])
+@pytest.mark.parametrize("event", [None, "signal", "cancel"])
 async def test_a_timeout_at_an_own_future_fires_without_holding_the_worker(limited, event):
     async def decide(run):
         decision = asyncio.get_running_loop().create_future()
@@ -326,10 +322,8 @@ async def from_inbox(run):
     return (await run.receive("ask", str, after=None))[0].value
 
 
-@in_turn(
-    pytest.mark.parametrize("ask", [from_child, from_other, from_inbox]),
-    pytest.mark.parametrize("outcome", ["offer", "late"]),
-)
+@pytest.mark.parametrize("ask", [from_child, from_other, from_inbox])
+@pytest.mark.parametrize("outcome", ["offer", "late"])
 async def test_what_came_in_time_wins_also_after_an_outage(ask, outcome):
     order = Order()
     if ask is not from_child:
@@ -552,7 +546,8 @@ async def test_twin_a_long_wait_still_waits_for_a_thread():
     assert (await Order().begin(decide)).log == ["done"]
 
 
-@in_turn(every_form, pytest.mark.parametrize("is_woken", [False, True]))
+@every_form
+@pytest.mark.parametrize("is_woken", [False, True])
 async def test_a_repeated_timeout_around_each_keeps_its_deadline(limited, is_woken):
     """RUN-SUSPEND-TIMED: although a replay counts the timers in another way."""
 

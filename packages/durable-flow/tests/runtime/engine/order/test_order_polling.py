@@ -4,7 +4,6 @@ import asyncio
 from datetime import timedelta
 
 import pytest
-from combining import in_turn
 
 from durable_core import Completed
 from probe import Effect, Held
@@ -40,10 +39,8 @@ async def poll(run, task, pause, report):
     return "it polls forever"
 
 
-@in_turn(
-    pytest.mark.parametrize("pause", [by_wait, by_sleep, by_steps_alone]),
-    pytest.mark.parametrize("between", ["a step", "a timer"]),
-)
+@pytest.mark.parametrize("pause", [by_wait, by_sleep, by_steps_alone])
+@pytest.mark.parametrize("between", ["a step", "a timer"])
 async def test_a_retry_does_not_wait_for_what_followed_the_failure_later(probe, pause, between):
     """RUN-ORDER-FAILED: something else comes between the failure and the cancellation."""
     pay, other, export = Effect(ConnectionError(), 1), Held(1), Held("exported")

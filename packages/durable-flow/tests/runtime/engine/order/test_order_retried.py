@@ -64,9 +64,9 @@ def bookings(shop):
     return [action for action in shop.done if action.startswith("book")]
 
 
+@pytest.mark.parametrize("failures", [1, 2])
 @in_turn(
     pytest.mark.parametrize("quote", [in_a_step, in_an_each, in_a_transaction, before_a_timer]),
-    pytest.mark.parametrize("failures", [1, 2]),
     POLICIES,
 )
 async def test_a_retried_step_returns_behind_the_calls_that_have_followed_its_failure(
@@ -122,11 +122,9 @@ async def test_twin_a_retry_that_is_the_first_to_succeed_stays_the_first(shop):
     assert (ended, bookings(shop)) == (Finished(["north", "south"]), ["book north"])
 
 
-@in_turn(
-    pytest.mark.parametrize("has_neighbour", [False, True]),
-    pytest.mark.parametrize("otherwise", ["step", "nothing", "cancel"]),
-    POLICIES,
-)
+@pytest.mark.parametrize("has_neighbour", [False, True])
+@pytest.mark.parametrize("otherwise", ["step", "nothing", "cancel"])
+@POLICIES
 async def test_twin_a_step_keeps_its_position_if_a_recorded_call_has_needed_its_end(
     shop, has_neighbour, otherwise, caplog
 ):
@@ -238,11 +236,8 @@ def watched_shipment(shop, look=after_two_steps, quote=in_a_step, *, bookable=("
     return order
 
 
-@in_turn(
-    pytest.mark.parametrize("quote", [in_a_step, in_an_each, in_a_transaction]),
-    pytest.mark.parametrize("failures", [1, 2]),
-    POLICIES,
-)
+@pytest.mark.parametrize("failures", [1, 2])
+@in_turn(pytest.mark.parametrize("quote", [in_a_step, in_an_each, in_a_transaction]), POLICIES)
 async def test_a_retried_task_does_not_book_after_a_look_at_it(shop, quote, failures):
     """RUN-ORDER-KEPT"""
     order = watched_shipment(shop, quote=quote)

@@ -4,7 +4,6 @@ import asyncio
 from datetime import timedelta
 
 import pytest
-from combining import in_turn
 from lossy import LossyStore
 from orders import ORDER
 
@@ -129,9 +128,8 @@ def lose_link(store, monkeypatch, *, is_seen=True, sets_parent_back=True):
 
 
 @pytest.mark.parametrize("sets_parent_back", [True, False])
-@in_turn(
-    pytest.mark.parametrize("is_seen", [True, False]), pytest.mark.parametrize("queue", ["", "far"])
-)
+@pytest.mark.parametrize("is_seen", [True, False])
+@pytest.mark.parametrize("queue", ["", "far"])
 async def test_a_child_whose_link_is_lost_keeps_its_parent(
     store, monkeypatch, queue, is_seen, sets_parent_back
 ):

@@ -476,10 +476,8 @@ async def fail_in_the_cleanup(family):
     family.down.remove("ship a")
 
 
-@in_turn(
-    pytest.mark.parametrize("is_split", [False, True]),
-    pytest.mark.parametrize("cleanup", [one_parcel, shielded, grouped, fanned_out, many]),
-)
+@pytest.mark.parametrize("is_split", [False, True])
+@pytest.mark.parametrize("cleanup", [one_parcel, shielded, grouped, fanned_out, many])
 @in_virtual_time
 async def test_the_offer_to_give_up_a_failed_child_does_not_run_it_again(cleanup, is_split, caplog):
     """RUN-REVIVED-GIVE-UP"""
@@ -522,12 +520,8 @@ async def test_twin_a_child_that_is_given_up_while_it_runs_gives_its_result():
     assert family.done == ["ship a", "mail"]
 
 
-@in_turn(
-    pytest.mark.parametrize("is_split", [False, True]),
-    pytest.mark.parametrize(
-        ("retry", "attempts"), [(COUNTED, 1), (ONCE, 2)], ids=["counted", "twin"]
-    ),
-)
+@pytest.mark.parametrize("is_split", [False, True])
+@pytest.mark.parametrize(("retry", "attempts"), [(COUNTED, 1), (ONCE, 2)], ids=["counted", "twin"])
 @in_virtual_time
 async def test_a_second_cancel_repeats_no_counted_step_of_a_child(retry, attempts, is_split):
     """RUN-REVIVED-CANCEL"""

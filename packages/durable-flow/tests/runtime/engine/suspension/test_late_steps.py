@@ -60,11 +60,8 @@ async def leaves_a_transaction(run):
 LEFT = [orders_twice, leaves_a_mail, leaves_a_list, leaves_a_child, leaves_a_transaction]
 
 
-@in_turn(
-    pytest.mark.parametrize("cache", CACHES),
-    pytest.mark.parametrize("value", [None, Again(1)]),
-    pytest.mark.parametrize("work", LEFT),
-)
+@pytest.mark.parametrize("value", [None, Again(1)])
+@in_turn(pytest.mark.parametrize("cache", CACHES), pytest.mark.parametrize("work", LEFT))
 @in_virtual_time
 async def test_nothing_begins_after_the_return(monkeypatch, work, value, cache):
     """RUN-STEP-LATE: on no retry either."""
@@ -84,10 +81,8 @@ async def test_nothing_begins_after_the_return(monkeypatch, work, value, cache):
     assert not await store.checkpointer.load("parcel/1")
 
 
-@in_turn(
-    pytest.mark.parametrize("is_awaited", [True, False]),
-    pytest.mark.parametrize("work", [orders_twice, leaves_a_mail, leaves_a_list]),
-)
+@pytest.mark.parametrize("is_awaited", [True, False])
+@pytest.mark.parametrize("work", [orders_twice, leaves_a_mail, leaves_a_list])
 @in_virtual_time
 async def test_a_held_workflow_finishes_once_it_awaits_or_cancels_the_task(
     monkeypatch, work, is_awaited

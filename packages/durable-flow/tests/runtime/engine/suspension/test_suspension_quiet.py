@@ -7,7 +7,6 @@ from collections.abc import Awaitable, Callable
 from datetime import timedelta
 
 import pytest
-from combining import in_turn
 
 from durable_core import Blocked, Completed
 from durable_core.errors import Fenced
@@ -39,10 +38,8 @@ async def mixed(depth: int, leaf: Branch) -> None:
         await asyncio.wait((inner,))
 
 
-@in_turn(
-    pytest.mark.parametrize("depth", [1, 3, 8, 20]),
-    pytest.mark.parametrize("nest", [nested, mixed]),
-)
+@pytest.mark.parametrize("depth", [1, 3, 8, 20])
+@pytest.mark.parametrize("nest", [nested, mixed])
 async def test_suspend_settle_waits_for_nested_groups_to_unwind(
     probe: Probe, depth: int, nest: Callable[[int, Branch], Awaitable[None]]
 ) -> None:

@@ -24,7 +24,8 @@ def shop(policy):
     return Orders(policy)
 
 
-@in_turn(OPTIONS, BLOCKS, POLICIES)
+@OPTIONS
+@in_turn(BLOCKS, POLICIES)
 async def test_the_step_that_holds_it_up_and_its_giving_up_are_recorded(shop, block, options):
     """RUN-CANCEL-GIVE-UP: and the outer cleanup runs once."""
     order = refunding(shop, block, options)

@@ -3,7 +3,6 @@
 import asyncio
 
 import pytest
-from combining import in_turn
 
 from durable_core import Completed
 from probe import Effect
@@ -38,10 +37,8 @@ async def poll(run, task, pause, report):
     return "it polls forever"
 
 
-@in_turn(
-    pytest.mark.parametrize("pause", [by_wait, by_sleep, by_steps_alone]),
-    pytest.mark.parametrize("call", ["approval", "made after the failure"]),
-)
+@pytest.mark.parametrize("pause", [by_wait, by_sleep, by_steps_alone])
+@pytest.mark.parametrize("call", ["approval", "made after the failure"])
 async def test_the_cancellations_of_a_failed_pass_do_not_hold_up_its_retry(probe, pause, call):
     """RUN-ORDER-FAILED: the step succeeds this time, so its task group cancels nothing."""
 

@@ -3,7 +3,6 @@
 from dataclasses import replace
 
 import pytest
-from combining import in_turn
 
 from durable_core._failure_report import reason_of
 from durable_core.contract import Listed
@@ -14,10 +13,8 @@ from durable_flow.runtime.history._held import HeldAt, held_at
 RETRYING = Listed("order/1", "retrying", 1, None, None, None, None, 1, None)
 
 
-@in_turn(
-    pytest.mark.parametrize("name", ["charge", 'it\'s "odd"\\', "größe\n': x"]),
-    pytest.mark.parametrize("kind", [HistoryLeft, ChildAbandoned, LateStep]),
-)
+@pytest.mark.parametrize("name", ["charge", 'it\'s "odd"\\', "größe\n': x"])
+@pytest.mark.parametrize("kind", [HistoryLeft, ChildAbandoned, LateStep])
 def test_a_listing_tells_what_holds_a_workflow(kind, name):
     error = kind(name, name, "more")
     for reason in reason_of(error), f"{label_of_held(error)}<encoded:b:AAAA>":

@@ -15,7 +15,6 @@ from uuid import UUID
 
 import pydantic
 import pytest
-from combining import in_turn
 from generated_types import Colour, Types, fingerprint
 from near_misses import STRAYS, Level, NearMisses
 from special_classes import SPECIAL_CLASSES
@@ -274,10 +273,8 @@ async def test_an_ordinary_result_is_checked_by_its_plan_alone(declared, value):
     assert fingerprint(read) == fingerprint(value)
 
 
-@in_turn(
-    pytest.mark.parametrize("limit", [10, 40, 60, 3_000_000]),
-    pytest.mark.parametrize("is_capacity", [False, True]),
-)
+@pytest.mark.parametrize("limit", [10, 40, 60, 3_000_000])
+@pytest.mark.parametrize("is_capacity", [False, True])
 async def test_a_size_is_refused_in_the_same_words(limit, is_capacity, caplog):
     coding = Coding(None, str)
     if is_capacity:
