@@ -11,6 +11,8 @@ from pathlib import Path
 from durable_conformance.servers._server import wait_until
 
 PATIENCE = 90
+# Where it does not matter how a process starts: a fork takes far less time than an import.
+FORK = "--preload" if sys.platform == "linux" else ""
 
 
 def is_alive(pid):

@@ -6,7 +6,7 @@ import time
 from datetime import timedelta
 
 import pytest
-from supervised import supervised
+from supervised import FORK, supervised
 
 from durable_conformance import servers
 from durable_conformance.servers._server import wait_until
@@ -17,8 +17,6 @@ from durable_flow import BlockingClient
 on_posix = pytest.mark.skipif(os.name != "posix", reason="the supervisor needs Linux or macOS")
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has this feature")
 slow = pytest.mark.slow
-# Where it does not matter how a process starts: a fork takes far less time than an import.
-FORK = "--preload" if sys.platform == "linux" else ""
 
 JOBS = """
 import os, signal, time

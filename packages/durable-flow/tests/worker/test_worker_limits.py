@@ -5,7 +5,7 @@ from collections import Counter
 from datetime import timedelta
 
 import pytest
-from supervised import is_alive, wait_for_end
+from supervised import FORK, is_alive, wait_for_end
 
 from durable_core import Failed, Finished
 from durable_flow.runtime import history
@@ -14,9 +14,6 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(sys.platform == "win32", reason="a supervisor needs POSIX"),
 ]
-
-# Where it does not matter how a process starts: a fork takes far less time than an import.
-FORK = "--preload" if sys.platform == "linux" else ""
 
 
 def test_max_runs_replaces_a_process_that_keeps_its_long_job(project):

@@ -3,7 +3,7 @@
 import sys
 
 import pytest
-from supervised import PATIENCE, wait_for_end
+from supervised import FORK, PATIENCE, wait_for_end
 from troubled import Project
 
 from durable_conformance.servers._server import wait_until
@@ -15,7 +15,6 @@ pytestmark = [
     pytest.mark.skipif(sys.platform == "win32", reason="a supervisor needs POSIX"),
 ]
 
-FORK = "--preload" if sys.platform == "linux" else ""  # it saves an import for each process
 OPTIONS = f"--processes 2 -c 2 --max-runs 5 --max-memory 150MB --kill-after 0.2s {FORK}"
 REASONS = {"hanging/h1": "TimeoutError", "hanging/h2": "TimeoutError", "crashing/c": "kills its"}
 

@@ -9,7 +9,7 @@ from contextlib import ExitStack
 from datetime import timedelta
 
 import pytest
-from supervised import PATIENCE, wait_for_end
+from supervised import FORK, PATIENCE, wait_for_end
 from troubled import Project
 
 from durable_conformance import servers
@@ -25,8 +25,6 @@ pytestmark = pytest.mark.skipif(os.name != "posix", reason="the supervisor needs
 
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has this feature")
 LEASE = "--option lease=600"
-# Where it does not matter how a process starts: a fork takes far less time than an import.
-FORK = "--preload" if sys.platform == "linux" else ""
 
 
 @pytest.fixture
