@@ -152,7 +152,7 @@ def test_a_secret_is_neither_in_the_database_nor_in_the_log_nor_in_a_trace(
 
 @pytest.mark.parametrize(
     ("url", "app"),
-    [("Encrypting", ()), ("Envelope", ("--app", "vault:wrong_key"))],
+    [("Encrypting", ()), ("Envelope", ()), ("Envelope", ("--app", "vault:wrong_key"))],
     indirect=["url"],
 )
 def test_no_command_writes_past_the_codec(url, app):

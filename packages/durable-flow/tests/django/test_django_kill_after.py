@@ -5,6 +5,7 @@ import sys
 from contextlib import closing
 from datetime import timedelta
 
+import psycopg
 import pytest
 from supervised import PATIENCE, supervised
 
@@ -36,13 +37,17 @@ def hangs():
 
 
 def has_table(url):
-    with closing(sqlite3.connect(url.partition(":///")[2])) as database:
-        return bool(database.execute("PRAGMA table_info(half_done)").fetchall())
+    if url.startswith("sqlite"):
+        with closing(sqlite3.connect(url.partition(":///")[2])) as database:
+            return bool(database.execute("PRAGMA table_info(half_done)").fetchall())
+    with psycopg.connect(url.replace("+psycopg", "")) as database:
+        return database.execute("SELECT to_regclass('half_done')").fetchone() != (None,)
 
 
-def test_its_attempt_fails_and_its_writes_are_undone(tmp_path, url_for):
+@pytest.mark.parametrize("driver", ["pysqlite", "psycopg"])
+def test_its_attempt_fails_and_its_writes_are_undone(tmp_path, url_for, driver):
     """On SQLite it holds the write lock, so its own process cannot record the failure."""
-    url = url_for("pysqlite")
+    url = url_for(driver)
     settings = {
         "SECRET_KEY": "for tests",
         "INSTALLED_APPS": ["durable_flow.django"],

@@ -52,6 +52,7 @@ def enqueued(project):
         return {one.workflow for one in client.workflows()}
 
 
+@pytest.mark.parametrize("project", ["psycopg"], indirect=True)
 def test_migrate_can_enqueue_on_an_empty_database(project):
     project.write(ENQUEUES_IN_MIGRATE)
     project.manage("migrate")

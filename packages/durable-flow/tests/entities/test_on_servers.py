@@ -83,7 +83,12 @@ async def past(store, moment):
 # Each point waits for a lease to end. `test_stalls.py` runs the other stories in memory.
 @pytest.mark.parametrize(
     ("open_store", "story"),
-    [("sqlite", Deposit()), ("postgres", Deposit(steps=False)), ("redis", Deposit(steps=False))],
+    [
+        ("sqlite", Deposit()),
+        ("postgres", Deposit()),
+        ("postgres", Deposit(steps=False)),
+        ("redis", Deposit(steps=False)),
+    ],
     indirect=["open_store"],
     ids=str,
 )

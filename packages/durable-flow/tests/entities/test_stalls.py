@@ -58,7 +58,9 @@ async def in_memory(client, point, *, steps=True):
         pytest.param(Backlog(steps=False), marks=pytest.mark.slow),
         pytest.param(SkippedTimer(), marks=pytest.mark.slow),
         pytest.param(KeyDeleted(), marks=pytest.mark.slow),
+        pytest.param(KeyDeleted(steps=False), marks=pytest.mark.slow),
         pytest.param(Retention(), marks=pytest.mark.slow),
+        pytest.param(Retention(steps=False), marks=pytest.mark.slow),
     ],
     ids=str,
 )
