@@ -15,11 +15,10 @@ from conformance.scenarios.applications.comparison import (
 from conformance.scenarios.applications.sweep import AGENTS, APPLICATIONS, INTERACTIVE
 
 DISTRIBUTIONS = ("durable-core", "durable-flow", "durable-conformance", "durable-ai")
-# The applications, and the pairs of faults in each setting. For those without a known break,
-# `test_applications.py` draws pairs, and fails at any break.
+# The applications, and the pairs of faults to draw in each setting, besides every single fault.
 GROUPS = [
     pytest.param([one.name for one in APPLICATIONS if one.known_break], 60, id="known breaks"),
-    pytest.param([one.name for one in APPLICATIONS if not one.known_break], 0, id="others"),
+    pytest.param([one.name for one in APPLICATIONS if not one.known_break], 5, id="others"),
     pytest.param(AGENTS, 0, id="agents"),
 ]
 

@@ -52,11 +52,10 @@ class Released:
 
 
 def find_breaks(names: Sequence[str], pairs: int) -> list[Break]:
-    """Returns the runs that break a rule, among those that `test_applications.py` does not make."""
+    """Returns the runs that break a rule. Each single fault strikes with and without the cache."""
     breaks = []
     for application in map(application_named, names):
-        halves = (0, 1) if application.known_break else (1,)
-        for half in halves:
+        for half in 0, 1:
             breaks += Sweep(application, pairs, half).run().breaks
     return breaks
 

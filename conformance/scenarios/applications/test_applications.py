@@ -33,6 +33,10 @@ UNDER_EACH_FAULT = [
     "tour_in_a_task_group",
     "order_with_a_child",
     "order_inside_a_payment",
+    # These have a known break when steps take time, so no other test runs them.
+    "contract_with_a_background_reminder",
+    "order_whose_refund_keeps_failing",
+    "purchase_with_a_plan_b",
 ]
 # Those with a known break are left to `conformance/compatibility/try_business_rules.py`.
 TIMED = [one for one in (*APPLICATIONS, *INTERACTIVE) if not one.break_when_timed]
