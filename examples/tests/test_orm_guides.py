@@ -13,10 +13,10 @@ import socket
 import subprocess
 from contextlib import ExitStack
 from dataclasses import dataclass
-from functools import cache
 from pathlib import Path
 
 import pytest
+from psycopg.conninfo import conninfo_to_dict
 
 from durable_conformance.servers._server import wait_until
 from examples.tests.chapters import chapter, files_up_to
@@ -68,10 +68,13 @@ class Project:
         else:
             subprocess.run(installed, cwd=self.folder, check=True)
 
-    def follow(self, guide):
+    def follow(self, guide, postgres=None):
+        """`postgres` is the URL of a database that takes the place of Django's SQLite."""
         page = Path(f"docs/how-to/{guide}.md").read_text()
         with socket.create_server(("127.0.0.1", 0)) as free:
             page = page.replace("8000", str(free.getsockname()[1]))
+        if postgres:
+            page = on_postgres(page, postgres)
         for language, code in re.findall(r"```(\w+)\n(.*?)```", page, re.DOTALL):
             if language == "python":
                 write(self.folder, code)
@@ -80,21 +83,22 @@ class Project:
                     self.execute(line)
 
 
-@pytest.fixture(scope="module")
-def python_with(tmp_path_factory):
-    """Guides with the same requirements share an environment, and so its compiled modules."""
-
-    @cache
-    def make(*packages):
-        return install(tmp_path_factory.mktemp("env"), packages)
-
-    return make
+def on_postgres(page, url):
+    """Changes the line whose comment says so."""
+    options = conninfo_to_dict(url)
+    database = {
+        "ENGINE": "django.db.backends.postgresql",
+        "NAME": options.pop("dbname"),
+        **{name.upper(): value for name, value in options.items()},
+    }
+    return re.sub(r".*# SQLite only", f"DATABASES['default'] = {database}", page)
 
 
 @pytest.fixture
-def project_for(python_with, tmp_path):
+def project_for(tmp_path, tmp_path_factory):
     def make(framework, *tools, store="sqlite"):
-        return Project(tmp_path, python_with(*requirements(framework, store), *tools), stack)
+        python = install(tmp_path_factory.mktemp("env"), [*requirements(framework, store), *tools])
+        return Project(tmp_path, python, stack)
 
     with ExitStack() as stack:
         yield make
@@ -269,9 +273,10 @@ def test_the_guide_to_jobs_works_in_an_existing_project(project_for):
     project.execute("python manage.py shell -c 'import move'")
 
 
-def test_the_guide_to_django_works_as_it_stands(project_for):
-    project = project_for("Django")
-    project.follow("django")
+def test_the_guide_to_django_works_as_it_stands(project_for, postgres_database):
+    """The guide to jobs has Django on SQLite."""
+    project = project_for("Django", store="postgres")
+    project.follow("django", postgres_database)
     project.execute("python manage.py check")  # the console was added last
     write(project.folder, CLICKS_IN_A_TRANSACTION)
     project.execute("python manage.py shell -c 'import clicks'")

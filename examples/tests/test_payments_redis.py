@@ -1,4 +1,6 @@
-"""The payments example on a Redis cluster, in which a master dies besides the workers."""
+"""The payments example on Redis, while more than its workers dies: its server, or a master of its
+cluster.
+"""
 
 import subprocess
 import sys
@@ -6,7 +8,7 @@ from collections.abc import Callable
 
 import pytest
 
-from durable_conformance.servers import RedisServer, redis_cluster
+from durable_conformance.servers import RedisServer, redis, redis_cluster
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -41,6 +43,18 @@ def _run(store: str, trouble: Callable[[], object]) -> str:
     assert process.returncode == 0, printed
     assert printed.endswith("The books balance.\n")
     return printed
+
+
+def test_its_books_balance_when_the_server_is_killed() -> None:
+    """One server, AOF flushed every second: SIGKILL, and started again."""
+    with redis(appendfsync="everysec") as server:
+
+        def restart() -> None:
+            server.kill()
+            server.start()
+
+        _run(server.url, restart)
+        assert int(server.info("server")["uptime_in_seconds"]) < 60
 
 
 def test_its_books_balance_when_a_master_fails_over() -> None:
