@@ -1,12 +1,12 @@
 """No part of a password reaches any output, whatever it contains and however it is typed."""
 
 import logging
-import random
 import socket
 import traceback
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import cycle
 from pathlib import Path
 from urllib.parse import quote
 
@@ -24,6 +24,7 @@ from durable_redis import _server
 pytestmark = pytest.mark.slow
 
 WORD = "zqx"  # each part of a password has it, and no message does
+# A mark that ends a part of a URL stands twice, so that it follows two beginnings.
 MARKS = [
     *"[]@@//??##%&=:, +'\\",
     "é",
@@ -31,8 +32,8 @@ MARKS = [
     "%ff",
     "%00",
     "?password=",
-    "\udcff",
 ]
+NOT_UTF8 = "\udcff"  # which neither a server nor the captured output can hold
 PASSWORDS = 12  # for each deployment
 
 
@@ -137,11 +138,9 @@ def deployment(running: Deployment, monkeypatch: pytest.MonkeyPatch) -> Deployme
 
 
 def passwords(count: int, port: int) -> Iterator[str]:
-    """Some begin with digits, which could be a port."""
-    dice = random.Random(14)
-    for _ in range(count):
-        marks = dice.choices(MARKS, k=dice.randint(1, 3))
-        yield dice.choice([WORD, WORD, str(port), ""]) + "".join(mark + WORD for mark in marks)
+    """Between them they have every mark. Some begin with digits, which could be a port."""
+    for number, beginning in zip(range(count), cycle([WORD, str(port), ""])):
+        yield beginning + "".join(mark + WORD for mark in MARKS[number::count])
 
 
 def all_of(error: BaseException | None) -> str:
@@ -170,7 +169,7 @@ async def test_a_wrong_or_unencoded_password_is_in_no_error_or_log(
 ) -> None:
     caplog.set_level(logging.DEBUG)
     deployment.set_password("unknown")
-    for password in passwords(PASSWORDS, deployment.ports[0]):
+    for password in *passwords(PASSWORDS, deployment.ports[0]), WORD + NOT_UTF8 + WORD:
         for form in deployment.forms:
             url = form.format(password)
             works, shown = await open_and_show(url, deployment.options)
@@ -182,7 +181,7 @@ async def test_an_encoded_password_works_and_is_not_shown(
     deployment: Deployment, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.DEBUG)
-    password = WORD.join(MARKS[:-1])
+    password = WORD.join(MARKS)
     deployment.set_password(password)
     for form in deployment.forms:
         url = form.format(quote(password, safe=""))
@@ -242,8 +241,6 @@ def test_a_url_in_the_wrong_place_or_split_by_the_shell_is_not_repeated(
     with BlockingClient(store) as client:
         client.start("order/1")
     for password in passwords(10, 5432):
-        if "\udcff" in password:  # which the captured output cannot hold
-            continue
         login = f"postgresql://ada:{password}@unused/shop"
         split = f"postgresql://ada:{WORD} {WORD}1 {password}@unused/shop".split()
         for url in login, f"redis://unused/0?password={password}":
