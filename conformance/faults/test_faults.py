@@ -1,7 +1,8 @@
 """The audit finds what is wrong, and short runs with faults find nothing."""
 
+import sqlite3
 from collections.abc import Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from itertools import chain
 from pathlib import Path
 
@@ -178,6 +179,19 @@ def test_a_file_that_sqlite_cannot_read_is_damaged(tmp_path: Path) -> None:
     place = SqlitePlace(ExitStack(), tmp_path, None)
     place.path.write_bytes(b"no database" * 100)
     assert "not a database" in place.damage()[0]
+
+
+@pytest.mark.slow
+async def test_damage_that_no_workflow_meets_turns_the_run_red(tmp_path: Path) -> None:
+    with closing(sqlite3.connect(tmp_path / "store.db")) as connection:
+        connection.executescript("""
+            CREATE TABLE notes (text TEXT);
+            INSERT INTO notes VALUES (NULL);
+            PRAGMA writable_schema = ON;
+            UPDATE sqlite_schema SET sql = 'CREATE TABLE notes (text TEXT NOT NULL)';
+        """)
+    report = await ran(Plan("sqlite", seed=1, seconds=1, only=(), customers=1), tmp_path)
+    assert report.faults == ["integrity_check: NULL value in notes.text"]
 
 
 @pytest.mark.slow

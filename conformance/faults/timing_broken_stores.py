@@ -3,9 +3,7 @@
 A fault has to strike at the right moment, so this needs an idle machine.
 """
 
-import sqlite3
 from collections.abc import Callable
-from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
@@ -51,18 +49,6 @@ async def test_the_starts_that_a_forked_child_loses_are_found(tmp_path: Path) ->
     report = await ran(plan, tmp_path)
     assert report.verdict.lost, report
     assert all("-child/" in fault for fault in report.faults), report.faults
-
-
-async def test_damage_that_no_workflow_meets_turns_the_run_red(tmp_path: Path) -> None:
-    with closing(sqlite3.connect(tmp_path / "store.db")) as connection:
-        connection.executescript("""
-            CREATE TABLE notes (text TEXT);
-            INSERT INTO notes VALUES (NULL);
-            PRAGMA writable_schema = ON;
-            UPDATE sqlite_schema SET sql = 'CREATE TABLE notes (text TEXT NOT NULL)';
-        """)
-    report = await ran(Plan("sqlite", seed=1, seconds=1, only=(), customers=1), tmp_path)
-    assert report.faults == ["integrity_check: NULL value in notes.text"]
 
 
 async def run_until(has_found: Callable[[Verdict], object], plan: Plan, folder: Path) -> None:

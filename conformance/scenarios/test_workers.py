@@ -190,30 +190,37 @@ async def test_a_signal_hands_the_work_over_at_once(fleet: Fleet, number: signal
 
 
 @pytest.mark.slow
-@on_store("redis")
-async def test_the_killer_is_given_up_and_none_of_the_innocents_is(fleet: Fleet) -> None:
+@pytest.mark.parametrize(
+    ("shared_place", "killer", "processes"),
+    [("redis", "exit/1", 1), ("postgres", "bad/1", 2)],
+    indirect=["shared_place"],
+)
+async def test_the_killer_is_given_up_and_none_of_the_innocents_is(
+    fleet: Fleet, killer: str, processes: int
+) -> None:
     """All twenty finish, and the killer is given up after its sixth crash.
 
     Clauses: [RUN-WORK-SUSPECT] [RUN-STEP-EXIT]
     """
-    killer = "exit/1"
     innocents = [f"job/{number}" for number in range(20)]
     async with fleet.place.open() as durable:
         for workflow in (killer, *innocents):
             await start(durable, workflow)
-        deaths, worker = 0, fleet.worker("crowd")
+        deaths, workers = 0, [fleet.worker("crowd") for _ in range(processes)]
         failed = None
         while failed is None:
             failed = await durable.result(killer)  # first, so that the last death is seen too
-            if worker.poll() is not None:
-                assert worker.returncode == 13
-                deaths += 1
-                worker = fleet.worker("crowd")
+            for index, process in enumerate(workers):
+                if process.poll() is not None:
+                    assert process.returncode == 13
+                    deaths += 1
+                    workers[index] = fleet.worker("crowd")
             await asyncio.sleep(0.01)
         assert {type(await ended(durable, workflow)) for workflow in innocents} == {Finished}
-        worker.send_signal(signal.SIGTERM)
-        # if it was started just now, it may have no handler yet
-        assert await asyncio.to_thread(worker.wait, 60) in (0, -signal.SIGTERM)
+        for process in workers:
+            process.send_signal(signal.SIGTERM)
+        for process in workers:  # one that was started just now may have no handler yet
+            assert await asyncio.to_thread(process.wait, 60) in (0, -signal.SIGTERM)
         assert isinstance(failed, Failed)
         assert "last 4 times" in failed.reason
         assert deaths <= 6  # a stalled machine may make a lapse of its own

@@ -43,19 +43,19 @@ class TestRepeatableRead(Conformance):
     gaps = GAPS
 
 
-@only(CONFLICTS, "CKP-TRANSACT-ATOMIC")
+@only(CONFLICTS, "CKP-TRANSACT-ONCE CKP-TRANSACT-ATOMIC")
 class TestSerializable(Conformance):
     harness = postgres.SerializableHarness
     gaps = GAPS
 
 
-@only(WAITS, "CKP-RECORD-CONCURRENT")
+@only(WAITS, "CKP-TRANSACT-ONCE CKP-RECORD-CONCURRENT")
 class TestPoolOfOne(Conformance):
     harness = postgres.PoolOfOneHarness
     gaps = GAPS
 
 
-@only(WAITS, "CKP-TRANSACT-ATOMIC DUR-JOINED")
+@only(WAITS, "CKP-TRANSACT-ONCE CKP-TRANSACT-ATOMIC DUR-JOINED")
 class TestPgBouncer(Conformance):
     harness = postgres.PgBouncerHarness
     gaps = GAPS

@@ -10,6 +10,7 @@ from conformance.scenarios.interrupts.client_calls import CALLS
 from conformance.scenarios.interrupts.interrupting import all_cancellations
 
 IN_EVERY_RUN = [("workflows", "sqlite"), ("send-start", "sqlite")]
+ON_SQLITE = [(name, "sqlite") for name in CALLS]
 # Each path through the drivers meets both servers. The other functions are made of such calls.
 ON_SERVERS = [
     ("start", "postgres"),
@@ -19,14 +20,6 @@ ON_SERVERS = [
     ("workflows", "postgres"),
     *((name, "redis") for name in ("start", "send-start", "signal", "result", "workflows")),
 ]
-
-
-def is_repetition(name):
-    """Most methods of a workflow only pass their arguments on to the function of their name."""
-    return name.startswith("Workflow.") and name.removeprefix("Workflow.") in CALLS
-
-
-ON_SQLITE = [(name, "sqlite") for name in CALLS if not is_repetition(name)]
 CASES = [
     pytest.param(*case, marks=() if case in IN_EVERY_RUN else pytest.mark.slow)
     for case in ON_SQLITE + ON_SERVERS
