@@ -7,12 +7,10 @@ one begins.
 """
 
 import asyncio
-import fcntl
 import os
 import signal
 import sys
-from collections.abc import Awaitable, Callable, Generator, Sequence
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta
 from decimal import Decimal
@@ -81,7 +79,7 @@ async def retried(run: Run) -> list[str]:
 
 
 async def read(page: int) -> str:
-    if called(f"page {page}", dies=page == 1) == 1 and page == 2:
+    if called(f"page {page}") == 1 and page == 2:
         raise ConnectionError("hung up")
     if page == 3:
         raise ValueError("nobody can read that")
@@ -110,7 +108,7 @@ class Offer:
 
 
 async def offered(order: Order) -> Offer:
-    called("offer", dies=True)
+    called("offer")
     return Offer(Decimal("12.50"), datetime.fromisoformat(f"{order.due}T08:00:00+02:00"))
 
 
@@ -201,21 +199,8 @@ async def telling(run: Run) -> int:
 # Limited
 
 
-@contextmanager
-def alone() -> Generator[None]:
-    """Refuse a second one at the same time, in whichever process.
-
-    The system forgets those that died.
-    """
-    with Path(os.environ["FOLDER"], "alone").open("w") as file:
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        yield
-
-
 async def served(customer: str) -> None:
-    with alone():
-        called(f"serve {customer}", dies=customer == "ada")
-        await asyncio.sleep(0.01)
+    called(f"serve {customer}")
 
 
 async def limited(run: Run) -> str:

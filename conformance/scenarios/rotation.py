@@ -1,11 +1,16 @@
-"""Gives each case of a test one store, where the case does not depend on the store."""
+"""Chooses the stores of a test whose cases need not all run on every store."""
 
 from itertools import cycle
 
 import pytest
 
 SHARED_STORES = ("sqlite", "postgres", "redis")
-_SERVERS = ("postgres", "redis")
+
+
+def case_on(store, *values):
+    """Returns a case for a store, which is slow if the store needs a server."""
+    is_slow = store in ("postgres", "redis")
+    return pytest.param(store, *values, marks=[pytest.mark.slow] if is_slow else [])
 
 
 def on_store(name):
@@ -20,23 +25,20 @@ def on_stores_in_turn(*cases):
 
 def in_memory_and_on(*stores):
     """Runs a test of `place` in memory, and on these stores."""
-    cases = [_on(store) for store in ("memory", *stores)]
+    cases = [case_on(store) for store in ("memory", *stores)]
     return pytest.mark.parametrize("place", cases, indirect=True)
 
 
-def mostly_in_memory(names, cases, **options):
+in_memory_only = in_memory_and_on()
+
+
+def mostly_in_memory(names, cases):
     """Parametrizes a test of `place`. All cases run in memory, and each other store gets one."""
     rows = _rows(cases)
-    in_memory = [_on("memory", *row) for row in rows]
-    elsewhere = [_on(store, *row) for store, row in zip(SHARED_STORES, cycle(rows))]
-    return pytest.mark.parametrize(
-        f"place, {names}", in_memory + elsewhere, indirect=["place"], **options
-    )
+    in_memory = [case_on("memory", *row) for row in rows]
+    elsewhere = [case_on(store, *row) for store, row in zip(SHARED_STORES, cycle(rows))]
+    return pytest.mark.parametrize(f"place, {names}", in_memory + elsewhere, indirect=["place"])
 
 
 def _rows(cases):
     return [case if isinstance(case, tuple) else (case,) for case in cases]
-
-
-def _on(store, *values):
-    return pytest.param(store, *values, marks=[pytest.mark.slow] if store in _SERVERS else [])

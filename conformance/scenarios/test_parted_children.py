@@ -13,8 +13,7 @@ from click.testing import CliRunner
 
 import durable_core
 import durable_flow.runtime
-from conformance.scenarios.place import Place
-from conformance.scenarios.rotation import SHARED_STORES, in_memory_and_on
+from conformance.scenarios.rotation import SHARED_STORES, in_memory_and_on, in_memory_only
 from durable_conformance import servers
 from durable_conformance.proxy import Proxy
 from durable_conformance.testing import replay
@@ -112,12 +111,6 @@ class Shop:
 
 
 @pytest.fixture
-def place(request, started, tmp_path):
-    """The memory store, unless a test names another."""
-    return Place.fresh(*started.given(getattr(request, "param", "memory")), tmp_path)
-
-
-@pytest.fixture
 def shop(durable, place, monkeypatch):
     return Shop(durable, place.open, monkeypatch)
 
@@ -138,6 +131,7 @@ async def test_the_parent_gets_the_result_and_the_child_does_not_run_again(shop)
 @pytest.mark.parametrize("is_lost", [False, True])
 @pytest.mark.parametrize("queue", ["", "far"])
 @pytest.mark.parametrize("most_lookups", [200, 0])
+@in_memory_only
 async def test_the_parent_gets_a_failure_with_its_details(shop, is_lost, queue, most_lookups):
     shop.patch.setattr(parted_children, "_MOST_LOOKUPS", most_lookups)
     shop.functions["order"] = lambda run: shop.order(run, queue=queue or None)
@@ -149,6 +143,7 @@ async def test_the_parent_gets_a_failure_with_its_details(shop, is_lost, queue, 
     assert ended == Finished(["Failed", "no lorry", {"code": 7}])
 
 
+@in_memory_only
 async def test_the_parent_learns_that_its_child_was_cancelled(shop):
     await shop.begin()
     await cancel(shop.store, SHIPMENT, "too heavy")
@@ -159,6 +154,7 @@ async def test_the_parent_learns_that_its_child_was_cancelled(shop):
 
 @pytest.mark.parametrize("cleanup_fails", [False, True])
 @pytest.mark.parametrize("is_dropped", [False, True])
+@in_memory_only
 async def test_a_cancelled_parent_cleans_up(shop, cleanup_fails, is_dropped):
     @shop.define
     async def order(run):
@@ -212,6 +208,7 @@ async def test_the_child_starts_as_its_call_says(shop, queue):
 
 
 @pytest.mark.parametrize("reason", ["is old", "also sleeps"])
+@in_memory_only
 async def test_a_wake_that_may_have_another_purpose_starts_nothing(shop, reason):
     if reason == "is old":
         shop.patch.setattr(reuniting, "_SHORTEST_RETENTION", timedelta(0))
@@ -268,6 +265,7 @@ async def test_a_link_that_is_lost_during_the_start_needs_no_operator(shop, is_s
     assert await shop.go() == Finished("piano")
 
 
+@in_memory_only
 async def test_the_fork_of_a_child_has_no_link(shop):
     await shop.begin()
     await shop.go()
@@ -276,6 +274,7 @@ async def test_the_fork_of_a_child_has_no_link(shop):
     assert not {keys.PARENT, keys.STARTED} & set(await shop.store.checkpointer.load("shipment/2"))
 
 
+@in_memory_only
 async def test_a_cancelled_parent_does_without_the_child(shop):
     @shop.define
     async def shipment(run):
@@ -294,6 +293,7 @@ async def test_a_cancelled_parent_does_without_the_child(shop):
 
 
 @pytest.mark.parametrize("where", ["shield", "cleanup"])
+@in_memory_only
 async def test_a_cancelled_parent_starts_a_child_that_it_still_needs(shop, where):
     @shop.define
     async def order(run):
@@ -313,6 +313,7 @@ async def test_a_cancelled_parent_starts_a_child_that_it_still_needs(shop, where
     assert shop.done == ["piano"]
 
 
+@in_memory_only
 async def test_tools_cope_with_a_request_and_start_nothing(shop):
     @shop.define
     async def order(run):
@@ -337,6 +338,7 @@ async def test_tools_cope_with_a_request_and_start_nothing(shop):
 
 @pytest.mark.parametrize("loss", ["start", "report"])
 @pytest.mark.parametrize("way", ["after Again", "def", "job", "beside a retry"])
+@in_memory_only
 async def test_other_ways_to_have_a_child(shop, tmp_path, way, loss):
     async def again(run):
         return await shop.order(run) if await run.input(object) else Again(True)
@@ -381,6 +383,7 @@ async def test_other_ways_to_have_a_child(shop, tmp_path, way, loss):
 
 
 @pytest.mark.parametrize("count", [3, 24, pytest.param(60, marks=pytest.mark.slow)])
+@in_memory_only
 async def test_one_wake_frees_a_fan_out_whose_status_omits_calls(shop, count):
     @shop.define
     async def order(run):
@@ -436,6 +439,7 @@ async def test_only_the_applications_codec_finds_and_frees_a_parent(tmp_path, mo
 
 
 @pytest.mark.parametrize("succeeds", [True, False])
+@in_memory_only
 async def test_twin_no_moment_of_a_healthy_family_is_reported(shop, place, succeeds):
     said = []
 
@@ -459,6 +463,7 @@ async def test_twin_no_moment_of_a_healthy_family_is_reported(shop, place, succe
     assert not any(said)
 
 
+@in_memory_only
 async def test_twin_a_status_from_before_the_report_is_no_alarm(shop):
     @shop.define
     async def order(run):
@@ -473,6 +478,7 @@ async def test_twin_a_status_from_before_the_report_is_no_alarm(shop):
 
 
 @pytest.mark.parametrize("cancellable", [False, True])
+@in_memory_only
 async def test_twin_a_dropped_child_is_neither_named_nor_started(shop, cancellable):
     @shop.define
     async def order(run):

@@ -1,4 +1,4 @@
-"""`Failed.saga` on each store, and through each client."""
+"""`Failed.saga` in memory, on SQLite, Redis and a split store, and through each client."""
 
 import asyncio
 import base64

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 from conformance.scenarios.place import Place
 from conformance.scenarios.stories.stage import Stage
-from conformance.scenarios.stories.story import Setup
+from conformance.scenarios.stories.story import Setup, Story
 
 PATIENCE = 120  # seconds, for a busy machine
 LEASE = timedelta(minutes=10)  # too long to rescue a story
@@ -28,3 +28,9 @@ class RealStage(Stage):
 
     def is_prompt(self, duration):
         return True  # real time says nothing on a busy machine
+
+
+async def perform_on(place: Place, story: Story) -> None:
+    """Performs a story on a real stage, and ends what it has started."""
+    async with AsyncExitStack() as exits:
+        await RealStage(place, exits).perform(story)

@@ -1,12 +1,10 @@
 """Advised recoveries work in real time, with workers on SQLite, Postgres or Redis."""
 
-from contextlib import AsyncExitStack
-
 import pytest
 
 from conformance.scenarios.rotation import on_store, on_stores_in_turn
 from conformance.scenarios.stories.library import STORIES
-from conformance.scenarios.stories.real_stage import RealStage
+from conformance.scenarios.stories.real_stage import perform_on
 from conformance.scenarios.stories.stage import FAILED, Stage
 from conformance.scenarios.stories.story import Story
 from durable_flow import workflow
@@ -36,8 +34,7 @@ RECOVERIES = [
     ("shared_place", "name"), on_stores_in_turn(*RECOVERIES), indirect=["shared_place"]
 )
 async def test_a_recovery_works_on_real_workers(name, shared_place):
-    async with AsyncExitStack() as exits:
-        await RealStage(shared_place, exits).perform(STORIES[name])
+    await perform_on(shared_place, STORIES[name])
 
 
 async def mend_a_torn_effect(stage: Stage):
@@ -58,5 +55,4 @@ async def mend_a_torn_effect(stage: Stage):
 
 @on_store("redis")
 async def test_the_recovery_that_only_redis_needs(shared_place):
-    async with AsyncExitStack() as exits:
-        await RealStage(shared_place, exits).perform(Story(mend_a_torn_effect, setups=()))
+    await perform_on(shared_place, Story(mend_a_torn_effect, setups=()))

@@ -3,13 +3,11 @@
 pytest runs this file only if it is named.
 """
 
-from contextlib import AsyncExitStack
-
 import pytest
 
 from conformance.scenarios.rotation import on_stores_in_turn
 from conformance.scenarios.stories.library import STORIES
-from conformance.scenarios.stories.real_stage import RealStage
+from conformance.scenarios.stories.real_stage import perform_on
 
 RECOVERIES = [story for story in STORIES.values() if story.is_recovery]
 
@@ -18,5 +16,4 @@ RECOVERIES = [story for story in STORIES.values() if story.is_recovery]
     ("shared_place", "story"), on_stores_in_turn(*RECOVERIES), indirect=["shared_place"], ids=str
 )
 async def test_each_recovery_works_on_real_workers(story, shared_place):
-    async with AsyncExitStack() as exits:
-        await RealStage(shared_place, exits).perform(story)
+    await perform_on(shared_place, story)
