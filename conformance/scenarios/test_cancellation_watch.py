@@ -12,6 +12,7 @@ MINUTE = timedelta(minutes=1)
 RUNNING = 20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("search_fails", [False, True])
 async def test_only_the_cancelled_workflow_reads_its_records(place, monkeypatch, search_fails):
     """If the search fails, all do, and the cancellation still arrives."""

@@ -176,6 +176,7 @@ def test_the_cli_ignores_no_flag(words: list[str], message: str) -> None:
     assert message in refused.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("value", "is_on"), [("1", True), ("0", False), ("false", False)])
 def test_the_variable_for_tracebacks_can_be_off(value: str, is_on: bool) -> None:
     result = CliRunner(env={"DURABLE_DEBUG": value}).invoke(cli, ["list", "--store", REDIS])

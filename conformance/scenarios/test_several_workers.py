@@ -59,6 +59,7 @@ async def fleet_at(place, queues=None):
         yield fleet
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("queues", [None, ["idle", "chats"]], ids=["one queue", "several"])
 async def test_a_chat_stays_with_its_worker_and_moves_when_that_stops(shared_place, queues):
     async with shared_place.open() as client, fleet_at(shared_place, queues) as fleet:

@@ -115,6 +115,7 @@ async def test_requests_are_bounded():
     assert shop.calls == UNTHROTTLED
 
 
+@pytest.mark.slow
 async def test_the_ends_of_children_are_bounded():
     shop = Shop()
 

@@ -15,6 +15,7 @@ from examples.documents.service import app
 from examples.documents.workflows import Document, document, nightly
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("approved", "state"), [(True, "published"), (False, "rejected")])
 async def test_a_document_survives_crashes(approved: bool, state: str) -> None:
     survived = await crash_everywhere(
@@ -59,6 +60,7 @@ def until(client: TestClient, path: str, state: str) -> str:
     return said
 
 
+@pytest.mark.slow
 def test_a_document_is_approved_and_another_one_cancelled(client: TestClient) -> None:
     numbers = [uuid4(), uuid4()]
     for number in numbers * 2:

@@ -32,6 +32,7 @@ def mails_of(sim, shop, *modules):
     return shop.services.done.values()
 
 
+@pytest.mark.slow
 async def test_a_quote_is_mailed_once(shop):
     quote, question = shop.quotes.quote, shop.quotes.Question
 
@@ -70,6 +71,7 @@ async def test_the_stock_is_counted(shop):
     await simulate(scenario, [shop.replay.stock])
 
 
+@pytest.mark.slow
 async def test_a_lost_reply_sends_no_second_welcome(shop):
     async def scenario(sim):
         mails = mails_of(sim, shop, shop.twice)
@@ -168,6 +170,7 @@ async def test_the_index_gets_the_last_edit(shop):
     await simulate(scenario, [shop.search.reindex])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("item", "answer"), [("tea", "300 cents"), ("unicorn", "Declined: unknown item")]
 )
@@ -200,6 +203,7 @@ async def test_a_workflow_continues_without_its_mail(shop, is_down):
     await simulate(scenario, [order], skip=ALL_FAULTS if is_down else [])
 
 
+@pytest.mark.slow
 async def test_a_review_is_asked_for_after_a_week(shop):
     async def scenario(sim):
         mails = mails_of(sim, shop, shop.reviews)

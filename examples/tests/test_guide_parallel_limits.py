@@ -142,6 +142,7 @@ async def test_the_saga_takes_such_a_branch(agency, branch, capsys):
     assert released.count("room") == released.count("flight") == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("form", "error"), [("package", ConnectionError), ("large_package", GiveUp)]
 )

@@ -55,6 +55,7 @@ async def test_a_saga_refunds_once_however_its_child_ends(shop, end, is_cancelle
     assert shop.released == ["car"]
 
 
+@pytest.mark.slow
 async def test_a_refund_with_unlimited_attempts_outlasts_an_outage_and_its_operator(shop):
     shop.is_down = True
     for _ in range(2):

@@ -19,6 +19,7 @@ def page():
     return page
 
 
+@pytest.mark.slow
 async def test_the_video_is_published_under_each_fault(page):
     job = page["publish_when_ready"]
 
@@ -32,6 +33,7 @@ async def test_the_video_is_published_under_each_fault(page):
     await simulate(scenario, [job])
 
 
+@pytest.mark.slow
 async def test_it_gives_up_after_an_hour(page):
     job = page["publish_when_ready"]
 

@@ -61,6 +61,7 @@ async def test_the_graph_survives_a_crash():
     assert (await crash_everywhere(inventory)).value == "24 sold"
 
 
+@pytest.mark.slow
 async def test_the_check_for_signals_during_steps_accepts_the_campaign():
     def check(ended):
         if "stop" in ended.arrived_during:
@@ -73,6 +74,7 @@ async def test_the_check_for_signals_during_steps_accepts_the_campaign():
     )
 
 
+@pytest.mark.slow
 def test_what_coding_agents_read_runs():
     text = (GUIDE.parent / "llms.txt").read_text()
     blocks = re.findall(r"^```python\n(.*?)^```", text, re.DOTALL | re.MULTILINE)

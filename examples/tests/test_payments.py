@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 
+@pytest.mark.slow
 def test_the_command_in_the_readme_installs_what_the_example_imports() -> None:
     """`uv run --package durable-sqlite` installs that package, core, and its `dev` group."""
     code = (

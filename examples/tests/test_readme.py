@@ -14,6 +14,7 @@ import pytest
 TEXT = (Path(__file__).parents[2] / "README.md").read_text()
 
 
+@pytest.mark.slow
 def test_the_first_program_goes_on_after_kill_9(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -38,6 +39,7 @@ def test_the_first_program_goes_on_after_kill_9(
     assert [before, after] == re.findall(r"^[^$].*\n", shown, re.MULTILINE)
 
 
+@pytest.mark.slow
 def test_ctrl_c_ends_the_first_program_without_a_traceback(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -94,6 +94,7 @@ async def test_who_cancels_a_trip_keeps_no_booking(monkeypatch: pytest.MonkeyPat
     assert booked == set()
 
 
+@pytest.mark.slow
 async def test_a_trip_survives_every_crash_and_cancellation() -> None:
     assert (
         await crash_everywhere(saga.trip)

@@ -41,6 +41,7 @@ undone: 'car' failed: SoldOut: there is no car
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("how", "name"),
     [*(("examples/{}.py", name) for name in sorted(SAID)), ("-mexamples.{}", "saga")],

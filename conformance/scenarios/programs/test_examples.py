@@ -8,6 +8,7 @@ from conformance.scenarios.programs.program import Event, Node, Program
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 
 
+@pytest.mark.slow
 def test_a_step_that_a_def_gains_beside_a_loser_keeps_a_later_race():
     """RUN-ORDER-CHANGED: the step needs a second attempt, in another pass."""
     first = Node("race", "n2", 4, (Node("tag", "n0", 3.1, change="added"), Node("now", "n1")))
@@ -18,6 +19,7 @@ def test_a_step_that_a_def_gains_beside_a_loser_keeps_a_later_race():
     check(Program(Node("sequence", "n22", 2, parts), events, is_racy=True, seed=247))
 
 
+@pytest.mark.slow
 def test_a_cancellation_beside_an_added_step_does_not_change_the_path():
     """RUN-ADDED-REFUSED: the workflow is cancelled before its first pass with the new code."""
     recorded = Node(

@@ -26,6 +26,7 @@ STEP_IS_ADDED = Program(
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [8, 9])
 def test_unchanged_code_is_not_held(seed):
     """Without the cache, each pass replays the whole history."""
@@ -38,6 +39,7 @@ def test_unchanged_code_is_not_held_in_real_time(shared_place):
     check_in_real_time(generate(2, is_brief=True).unchanged(), shared_place)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("forces", [False, True], ids=["rollback", "force"])
 def test_only_a_force_runs_a_step_that_is_added_amid_the_history(forces):
     outcome = in_memory(STEP_IS_ADDED, replace(REFERENCE, is_forked=False, forces=forces))
@@ -48,6 +50,7 @@ def test_only_a_force_runs_a_step_that_is_added_amid_the_history(forces):
     assert any(call.key == CHANGED + "n1" for call in world.attempts) == forces
 
 
+@pytest.mark.slow
 def test_a_hold_of_unchanged_code_is_found(monkeypatch):
     monkeypatch.setattr(Play, "child_options", lambda *_: {})
     child = Node("child", "n1", 1, (Node("sleep", "n2", 5),))

@@ -14,6 +14,7 @@ from conformance.scenarios.programs.generator import generate
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 
 
+@pytest.mark.slow
 def test_a_program_does_the_same_on_each_store(place):
     check_in_real_time(generate(0, is_brief=True), place)
 

@@ -3,12 +3,15 @@
 import asyncio
 import time
 
+import pytest
+
 from conformance.scenarios.programs.virtual_time import VirtualClock, virtual_time
 from durable_conformance.testing import MemoryDurable
 from durable_core import Finished
 from durable_flow.runtime import Run, Worker, result, start
 
 
+@pytest.mark.slow
 def test_no_time_passes_while_a_plain_step_runs():
     async def order(run: Run) -> None:
         await run.step("slow", time.sleep, 0.2, returns=type(None))

@@ -135,11 +135,13 @@ def loaded_among(run_program):
     return loaded
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("client", [CLIENT, DJANGO], ids=["blocking", "django"])
 def test_a_module_that_declares_and_sends_loads_no_engine(loaded_among, client):
     assert not loaded_among(ENGINES, client + DECLARATIONS + SENDS)
 
 
+@pytest.mark.slow
 def test_of_the_names_for_applications_only_a_worker_loads_an_engine(loaded_among):
     program = """
 import durable_flow.sqlalchemy
@@ -149,18 +151,21 @@ for name in set(dir(durable_flow)) - {"Worker", "serve"}:
     assert not loaded_among(ENGINES, program)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("client", [CLIENT, DJANGO], ids=["blocking", "django"])
 def test_a_program_with_only_jobs_loads_no_other_feature(loaded_among, client):
     program = client + "@job\ndef mail(to: str) -> None: ...\nmail.delay('ada')"
     assert not loaded_among(ENGINES + FEATURES, program)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("_after_sends")
 def test_a_client_deletes_a_key_of_an_entity_that_its_program_does_not_import(run_program):
     program = CLIENT + "client.delete('basket/ada')\nprint(client.status('basket/ada'))"
     assert run_program(program) == ["None"]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("_after_sends")
 def test_the_runtime_deletes_a_key_of_an_entity_that_its_program_does_not_import(run_program):
     program = """
@@ -177,6 +182,7 @@ asyncio.run(main())
     assert run_program(program) == ["None"]
 
 
+@pytest.mark.slow
 def test_a_patch_during_the_first_use_of_a_feature_does_not_stay(run_program):
     program = """
 from unittest import mock
@@ -223,12 +229,14 @@ async def main(run_pass):
 """
 
 
+@pytest.mark.slow
 def test_a_worker_loads_no_decorator_of_a_feature_that_its_program_does_not_use(loaded_among):
     program = PRINT_POSTPONED + PASSES
     decorators = "durable_flow.entities._entity", "durable_flow.jobs._decorator"
     assert not loaded_among(decorators, program + "asyncio.run(main(by_worker))")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("run_pass", ["by_worker", "by_resume"])
 def test_a_pass_finds_no_import_postponed(run_program, run_pass):
     program = CLIENT + DECLARATIONS + PRINT_POSTPONED + PASSES + f"asyncio.run(main({run_pass}))"
@@ -249,6 +257,7 @@ os.register_at_fork(before=lambda: (print_postponed(), sys.stdout.flush()))
     assert set(printed.split()) == {"looked"}
 
 
+@pytest.mark.slow
 def test_threads_may_make_the_first_use_of_features_concurrently(run_program):
     program = """
 import sys, threading
@@ -273,6 +282,7 @@ with ThreadPoolExecutor(len(uses)) as threads:
     assert run_program(CLIENT + program) == ["8"]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("_after_sends")
 def test_a_worker_handles_the_key_of_an_entity_that_its_program_does_not_import(run_program):
     program = """

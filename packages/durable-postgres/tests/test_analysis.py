@@ -74,6 +74,7 @@ async def test_it_gives_way_to_a_lock_and_keeps_what_it_has_done(durable, operat
     assert operator.execute("SELECT FROM pg_stats WHERE tablename = 'workflow_checkpoint'").rowcount
 
 
+@pytest.mark.slow
 async def test_lists_share_a_long_analysis_and_closing_ends_it(endless, operator, make_pool):
     async with asyncio.timeout(30), make_pool() as pool:
         async with PostgresDurable.on(pool) as store:

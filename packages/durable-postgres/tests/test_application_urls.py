@@ -86,6 +86,7 @@ def test_a_space_may_follow_the_comma_between_hosts():
     assert (read["host"], read["port"], read["password"]) == ("one,two", "1,2", "1?x")
 
 
+@pytest.mark.slow
 async def test_a_database_may_have_an_at_in_its_name(server):
     server.query('CREATE DATABASE "shop@eu"')
     url = f"postgresql://postgres:unused@127.0.0.1:{server.port}/shop@eu"

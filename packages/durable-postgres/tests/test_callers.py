@@ -88,6 +88,7 @@ async def locked(second, address):
         await application.rollback()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("call", "attempts"), list(zip(CALLS.values(), cycle([1, 2]))), ids=CALLS)
 async def test_a_cancelled_call_is_not_retried(second, address, refusals, call, attempts, caplog):
     async with durable_postgres.open(address) as store, locked(second, address):

@@ -55,6 +55,7 @@ async def test_a_loss_refuses_only_the_starts_of_its_own_pass_in_a_group(durable
     assert started == ["shipment/0", "shipment/1", "shipment/3", "shipment/4"]
 
 
+@pytest.mark.slow
 async def test_a_start_that_has_waited_for_its_turn_does_not_hide_an_earlier_loss(
     durable, operator, monkeypatch
 ):
@@ -120,6 +121,7 @@ async def test_a_fan_out_updates_the_claim_once_for_each_group(durable, operator
     assert len(durable.checkpointer.footings.of(turn.holder).marks) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("accepts_old_schema")
 async def test_without_the_migration_a_start_is_unchecked_and_doctor_says_so(
     durable, pool, operator
@@ -135,6 +137,7 @@ async def test_without_the_migration_a_start_is_unchecked_and_doctor_says_so(
     assert verdict == "bad"
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("accepts_old_schema")
 async def test_the_migration_is_applied_while_a_backup_holds_the_tables(
     durable, pool, operator, url
@@ -149,6 +152,7 @@ async def test_the_migration_is_applied_while_a_backup_holds_the_tables(
                 await start_for(store, turn, "shipment/1")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("accepts_old_schema")
 async def test_a_role_that_got_its_grants_before_the_migration_may_use_the_guard(
     durable, pool, operator

@@ -116,6 +116,7 @@ def small_database(server: servers.PostgresServer, space: Path) -> str:
     return server.url.rpartition("/")[0] + "/little"
 
 
+@pytest.mark.slow
 async def test_a_full_disk_is_an_error_and_no_half_transition(disk: Disk) -> None:
     """Where the tables cannot grow each write fails as `DiskFull`, as a whole; reads go on, and
     writes once there is room.

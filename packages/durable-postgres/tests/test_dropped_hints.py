@@ -19,6 +19,7 @@ TABLES = """
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dropped", [BOTH, "workflow_cached", "workflow_keeper"])
 async def test_the_error_names_the_command_that_restores_them(durable, url, operator, dropped):
     role = f"app_{uuid4().hex}"

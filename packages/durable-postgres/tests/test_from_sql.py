@@ -221,6 +221,7 @@ CALLS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "state", ["due", "running", "sleeping", "waiting", "failed", "finished", None]
 )
@@ -283,6 +284,7 @@ async def reminding(run: Run):
     return await run.awaiting("ok", bool) if is_second else Again(True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("key", "value", "state"),
     [
@@ -326,6 +328,7 @@ async def test_a_workflow_keeps_its_priority(durable, operator):
     assert turn.holder.workflow == "urgent"
 
 
+@pytest.mark.slow
 async def test_a_failed_workflow_keeps_a_signal_and_is_revived_to_clean_up(durable, operator):
     for name in "order/1", "careful/1":
         call(operator, "durable_start(%s, %s)", name, '{"id": 1}' if name == "order/1" else None)
@@ -343,6 +346,7 @@ async def test_a_failed_workflow_keeps_a_signal_and_is_revived_to_clean_up(durab
     assert status_of(operator, "careful/1")[:3] == ("cancelled", None, 'it\'s "off"')
 
 
+@pytest.mark.slow
 async def test_a_waiting_workflow_cleans_up_when_it_is_cancelled(durable, operator):
     call(operator, "durable_start('careful/1')")
     async with Worker(durable).running([careful]):
@@ -521,6 +525,7 @@ async def test_a_transaction_without_notifications_can_be_prepared(durable, oper
     assert [listed.workflow for listed in await durable.workflows()] == ["w"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "state", ["due", "running", "sleeping", "waiting", "failed", "finished", None]
 )

@@ -63,6 +63,7 @@ def starts(operator):
     return operator.execute("SELECT durable_start('new/1')").fetchone() == (True,)
 
 
+@pytest.mark.slow
 async def test_nothing_is_written_until_a_program_has_said_its_codec(unopened, operator, pool):
     assert_refused(operator, "may be encrypted")
     async with PostgresDurable.on(pool):
@@ -155,6 +156,7 @@ async def test_a_store_that_gains_a_codec_is_refused_from_then_on(durable, opera
         assert_refused(operator, "has a codec")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("codec", "was_plain"), [(Hiding(), False), (HidingInJson(), True)])
 async def test_the_records_of_programs_that_note_no_codec_count(
     durable, operator, pool, codec, was_plain

@@ -3,6 +3,7 @@
 import asyncio
 from datetime import timedelta
 
+import pytest
 from freezegun import freeze_time
 
 from durable_postgres import PostgresDurable
@@ -10,6 +11,7 @@ from durable_postgres import PostgresDurable
 BRIEFLY = timedelta(milliseconds=20)
 
 
+@pytest.mark.slow
 async def test_a_wait_for_a_result_or_a_stream_ends(durable: PostgresDurable) -> None:
     with freeze_time("2020-01-01", real_asyncio=True):
         async with asyncio.timeout(30):

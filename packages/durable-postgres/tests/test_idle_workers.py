@@ -153,6 +153,7 @@ async def test_callers_of_one_store_share_a_poll(fleet, durable):
     assert polls == 1
 
 
+@pytest.mark.slow
 async def test_a_workflow_is_woken_in_its_own_queue(fleet, durable):
     """The client is of another queue, and so is the holder that gives a slot back."""
     gpu = await fleet.add("gpu")
@@ -176,6 +177,7 @@ async def test_a_workflow_is_woken_in_its_own_queue(fleet, durable):
     assert not fleet.polls[bystander.checkpointer.connections]
 
 
+@pytest.mark.slow
 async def test_workers_that_fill_up_hand_the_rest_on(fleet, durable):
     for _ in range(3):
         await fleet.add(room=2)
@@ -196,6 +198,7 @@ async def in_line(fleet, count):
     return sorted(workers, key=lambda store: order.index(store.checkpointer.bell._me))
 
 
+@pytest.mark.slow
 async def test_the_next_polls_when_those_ahead_hang_and_removes_them(fleet, durable, monkeypatch):
     first, second, last = await in_line(fleet, 3)
     hang(first, monkeypatch)
@@ -256,6 +259,7 @@ def test_a_due_time_from_before_its_poll_causes_no_other(due, is_news, monkeypat
     assert rotation.expects_work == is_news
 
 
+@pytest.mark.slow
 async def test_the_poll_of_another_worker_puts_off_the_regular_one(fleet, durable, monkeypatch):
     _, second = await in_line(fleet, 2)
     ahead = 600  # seconds, of the 1,000 between two regular polls
@@ -270,6 +274,7 @@ async def test_the_poll_of_another_worker_puts_off_the_regular_one(fleet, durabl
         assert fleet.polls[second.checkpointer.connections] == polls
 
 
+@pytest.mark.slow
 async def test_the_next_in_line_learns_of_a_timer_without_a_poll(fleet, durable):
     _, second = await in_line(fleet, 2)
     fleet.polls.clear()
@@ -279,6 +284,7 @@ async def test_the_next_in_line_learns_of_a_timer_without_a_poll(fleet, durable)
     assert not fleet.polls[second.checkpointer.connections]
 
 
+@pytest.mark.slow
 async def test_a_hint_that_brings_no_work_uses_up_no_turn(fleet, durable):
     """Or a worker that lacks a function would get back each workflow that it postpones."""
     takers = []
@@ -306,6 +312,7 @@ def test_a_worker_that_has_taken_work_goes_to_the_end_although_it_polls_again():
     assert sent == ["idle:queue:#3:"]
 
 
+@pytest.mark.slow
 async def test_a_worker_that_stops_leaves_the_line(fleet, durable):
     workers = [await fleet.add() for _ in range(2)]
     await fleet.line_up()

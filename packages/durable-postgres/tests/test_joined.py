@@ -99,6 +99,7 @@ async def test_joined_refuses_what_a_durable_refuses(
     assert await durable.checkpointer.load("w") == {"k": 1}
 
 
+@pytest.mark.slow
 async def test_joined_thousands_of_workflows_take_no_lock_each(
     durable: PostgresDurable, connection: Connection, operator: psycopg.Connection[TupleRow]
 ) -> None:
@@ -118,6 +119,7 @@ async def test_joined_thousands_of_workflows_take_no_lock_each(
     assert begun == 300
 
 
+@pytest.mark.slow
 async def test_the_error_for_too_many_sends_speaks_of_sending(durable, connection) -> None:
     client = durable.joined(connection)
     for number in range(50):
@@ -138,6 +140,7 @@ async def test_joined_deletes_are_bounded(durable: PostgresDurable, connection: 
         await client.delete("one more")
 
 
+@pytest.mark.slow
 async def test_joined_what_is_held_until_the_commit(
     durable: PostgresDurable, other: PostgresDurable, connection: Connection
 ) -> None:

@@ -42,6 +42,7 @@ async def test_a_role_that_may_not_migrate_still_opens_it(schema_of_0_9, make_po
     assert operator.execute("SELECT max(version) FROM workflow_schema").fetchone() == (12,)
 
 
+@pytest.mark.slow
 async def test_a_schema_without_the_migration_works_without_hints(schema_of_0_9, pool, operator):
     async with (
         PostgresDurable.on(pool, create=False) as keeper,

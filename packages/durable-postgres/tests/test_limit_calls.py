@@ -117,6 +117,7 @@ async def test_a_burst_keeps_its_order(durable, holders, keep):
     assert positions(standings) == [None] * 5 + list(range(BURST - 5))
 
 
+@pytest.mark.slow
 @of_both_kinds
 async def test_bursts_of_two_processes_do_not_exceed_a_limit(durable, other, holders, keep):
     """[LIM-SLOTS]"""
@@ -125,6 +126,7 @@ async def test_bursts_of_two_processes_do_not_exceed_a_limit(durable, other, hol
     assert (await asyncio.gather(*calls)).count(None) == 40
 
 
+@pytest.mark.slow
 async def test_a_refused_and_a_fenced_call_leave_the_others_in_order(durable, holders, operator):
     operator.execute(REFUSE)
     await durable.delete("w/30")
@@ -135,6 +137,7 @@ async def test_a_refused_and_a_fenced_call_leave_the_others_in_order(durable, ho
     assert positions(by_id.values()) == [None, *range(BURST - 3)]
 
 
+@pytest.mark.slow
 async def test_a_burst_keeps_its_order_while_the_limit_is_locked(durable, holders, operator):
     with operator.transaction():
         lock(operator, "api")
@@ -197,6 +200,7 @@ async def test_a_slot_changes_hands_while_newcomers_are_stuck(durable, holders, 
     assert (await stuck).behind == 0
 
 
+@pytest.mark.slow
 async def test_calls_pass_one_that_stays_stuck(durable, holders, operator, monkeypatch):
     """[ANY-ENDS]"""
     monkeypatch.setattr(_limit_calls, "_LONGEST_WAIT", 0.1)
@@ -218,6 +222,7 @@ async def test_each_call_gives_up_on_a_locked_limit(durable, holders, operator, 
                 await call
 
 
+@pytest.mark.slow
 async def test_a_lost_reply_fails_only_its_group(url, holders, operator):
     """To ask again takes no second slot."""
     slots = limit(BURST, LONG)

@@ -107,6 +107,7 @@ def count_ids(operator, prefix):
     return operator.execute(query, (prefix,)).fetchone()[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("hours", "analyzed"), [(1, True), (WEEK + 1, False)])
 async def test_the_first_restart_of_an_hour_reads_a_page_of_ids(durable, operator, hours, analyzed):
     await restart(durable)
@@ -118,6 +119,7 @@ async def test_the_first_restart_of_an_hour_reads_a_page_of_ids(durable, operato
     assert MANY < rows_read_by(operator, call) < 5 * MANY
 
 
+@pytest.mark.slow
 async def test_further_restarts_forget_all_old_ids_and_no_others(durable, operator):
     """DUR-RESTART-ONCE"""
     await restart(durable)
@@ -241,6 +243,7 @@ SCENES = {
 }
 
 
+@pytest.mark.slow
 async def test_the_quick_path_stores_what_the_first_version_does(durable, operator, monkeypatch):
     """STA-DELIVER: a repeat, a new message, and one without an id, from another queue."""
 

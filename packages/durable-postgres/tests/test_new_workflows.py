@@ -81,6 +81,7 @@ async def test_a_large_input_is_not_cut_short(durable):
     assert not inputs
 
 
+@pytest.mark.slow
 async def test_two_takers_share_no_workflow(durable, other):
     await durable.start_many([Start(f"job/{number}", number) for number in range(300)])
 

@@ -192,6 +192,7 @@ async def test_hint_of_a_client_that_leaves_at_once(
         await begun
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("no_poll")
 async def test_idle_worker_asks_seldom(
     durable: PostgresDurable, operator: psycopg.Connection[TupleRow]

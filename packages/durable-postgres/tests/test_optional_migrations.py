@@ -82,6 +82,7 @@ async def test_the_store_opens_if_it_would_have_to_wait(pool, operator):
         assert await version_after_starts(pool) == expected_version()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("create", [False, True])
 async def test_the_diagnosis_says_if_it_is_missing(pool, create):
     async with PostgresDurable.on(pool, create=create) as store:

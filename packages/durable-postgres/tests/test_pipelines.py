@@ -45,6 +45,7 @@ async def test_a_pipeline_of_the_application_loses_no_message(durable, make_pool
         assert "input" in await durable.checkpointer.load("w")
 
 
+@pytest.mark.slow
 async def test_a_write_inside_a_forgotten_transaction_is_not_acknowledged(durable, url):
     begins = False
 

@@ -73,6 +73,7 @@ async def test_a_purge_leaves_no_count_of_an_unused_name(durable, operator):
     assert operator.execute("SELECT * FROM workflow_place_count").fetchall() == []
 
 
+@pytest.mark.slow
 async def test_an_upgrade_beside_a_dump_counts_the_places(pool, operator, monkeypatch):
     """`pg_dump` locks every table, and the views whose definitions it has read."""
     released = _migrations.migrations()[:7]

@@ -67,6 +67,7 @@ def hosted(anon, operator):
         operator.execute(f"ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT ALL ON {kind} TO anon")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "default",
     [
@@ -87,6 +88,7 @@ async def test_a_new_store_that_is_refused_leaves_nothing(anon, url, operator, d
     assert operator.execute(USABLE).fetchone() == (0,)
 
 
+@pytest.mark.slow
 async def test_the_refusal_revokes_all_of_the_store_and_nothing_else(
     hosted, url, operator, monkeypatch
 ):
@@ -106,6 +108,7 @@ async def test_the_refusal_revokes_all_of_the_store_and_nothing_else(
     assert await started(durable_postgres.open(url))
 
 
+@pytest.mark.slow
 async def test_the_printed_script_is_refused_too(hosted, operator, url):
     script, check = printed(partitions=2).rsplit("DO $migration$", 1)
     operator.execute(script.encode())  # psql commits each statement
@@ -116,6 +119,7 @@ async def test_the_printed_script_is_refused_too(hosted, operator, url):
     operator.execute(printed(partitions=2).encode())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "grant",
     [
@@ -146,6 +150,7 @@ async def test_a_role_that_is_given_little_or_cannot_get_in_is_no_risk(
     assert await started(durable_postgres.open(url))
 
 
+@pytest.mark.slow
 async def test_a_schema_of_its_own_or_the_name_lets_it_open(hosted, url, operator, monkeypatch):
     assert await started(durable_postgres.open(url, schema="workflows"))
     monkeypatch.setenv("DURABLE_ACCEPT", "web-roles")
@@ -153,6 +158,7 @@ async def test_a_schema_of_its_own_or_the_name_lets_it_open(hosted, url, operato
     assert await started(durable_postgres.open(url))
 
 
+@pytest.mark.slow
 async def test_a_refused_schema_is_not_migrated_and_one_revocation_mends_it(
     anon, install, url, operator
 ):
@@ -165,6 +171,7 @@ async def test_a_refused_schema_is_not_migrated_and_one_revocation_mends_it(
     assert await started(durable_postgres.open(url))
 
 
+@pytest.mark.slow
 async def test_a_role_that_may_log_in_counts_unless_the_store_logs_in_as_it(
     durable, anon, operator, url
 ):
@@ -206,6 +213,7 @@ def install(operator, monkeypatch):
     return install
 
 
+@pytest.mark.slow
 async def test_a_schema_without_the_guards_is_refused_until_it_is_migrated(
     install, url, monkeypatch
 ):
@@ -220,6 +228,7 @@ async def test_a_schema_without_the_guards_is_refused_until_it_is_migrated(
     assert await started(durable_postgres.open(url, create=False))
 
 
+@pytest.mark.slow
 async def test_an_opening_that_has_to_wait_for_the_guards_tries_again(install, url, monkeypatch):
     install(14)
     obstacles = [LockNotAvailable()]
@@ -233,6 +242,7 @@ async def test_an_opening_that_has_to_wait_for_the_guards_tries_again(install, u
     assert await started(durable_postgres.open(url))
 
 
+@pytest.mark.slow
 async def test_a_half_refuses_a_schema_without_the_guards(install, pool):
     install(14)
     async with aclosing(PostgresCheckpointer(pool)) as checkpointer:
@@ -324,6 +334,7 @@ async def test_a_server_for_tests_opens_with_any_pool(make_pool, operator):
 TO_PUBLIC = "GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA public TO PUBLIC"
 
 
+@pytest.mark.slow
 async def test_functions_that_are_open_to_public_are_refused_and_diagnosed(durable, operator, url):
     operator.execute(TO_PUBLIC)
     error = await refusal(durable_postgres.open(url))

@@ -95,6 +95,7 @@ async def test_round_trips_of_a_workflow(counted: PostgresDurable, proxy: Proxy)
     assert costs == {"arrive": 1, "begin": 1, "record": 1, "renew": 1, "transact": 3, "finish": 1}
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("migrated")
 async def test_loads_that_come_together_share_a_round_trip(url: str) -> None:
     """[CKP-LOAD-ORDER] [CKP-LOAD-SKIP] Each gets its own records.

@@ -80,6 +80,7 @@ def test_prepare_processes_at_the_same_moment(
         assert [row[0] for row in versions] == [number for number, _, _ in migrations()]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ['we\'ird "name" 100% {schema} @lock@', "Größe", "select"])
 async def test_prepare_in_a_schema_of_any_name(pool: Pool, name: str) -> None:
     """Whatever a schema may be called, its store works, and another search path does not matter."""
@@ -87,6 +88,7 @@ async def test_prepare_in_a_schema_of_any_name(pool: Pool, name: str) -> None:
         await used(durable)
 
 
+@pytest.mark.slow
 async def test_prepare_follows_the_search_path(
     make_pool: MakePool, operator: psycopg.Connection[TupleRow]
 ) -> None:
@@ -113,6 +115,7 @@ async def test_prepare_without_a_schema_to_go_to(make_pool: MakePool) -> None:
             await opened(PostgresDurable.on(pool))
 
 
+@pytest.mark.slow
 async def test_printed_schema_is_what_prepare_makes(
     pool: Pool, operator: psycopg.Connection[TupleRow], url: str
 ) -> None:
@@ -169,6 +172,7 @@ class open_as:
         await self.pool.close()
 
 
+@pytest.mark.slow
 async def test_verify_only_fails_closed(pool: Pool, operator: psycopg.Connection[TupleRow]) -> None:
     """Without the schema, with an older, a newer or an incomplete one a store that only verifies
     says so, and creates nothing.
@@ -207,6 +211,7 @@ def following(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("by_hand", [False, True])
 async def test_rolling_deploy(
     make_pool: MakePool,
@@ -232,6 +237,7 @@ async def test_rolling_deploy(
     assert operator.execute("SELECT workflow_next_v1()").fetchone() == (1,)
 
 
+@pytest.mark.slow
 async def test_rolling_deploy_over_a_change_that_breaks(
     pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -289,6 +295,7 @@ async def test_an_upgrade_keeps_owner_grants_and_partitions_and_waits_for_nobody
         operator.execute("DROP OWNED BY owns, uses CASCADE; DROP ROLE owns, uses")
 
 
+@pytest.mark.slow
 async def test_migrating_waits_for_nobody_long(
     pool: Pool, operator: psycopg.Connection[TupleRow], url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -309,6 +316,7 @@ async def test_migrating_waits_for_nobody_long(
         await opened(PostgresDurable.on(pool))
 
 
+@pytest.mark.slow
 async def test_a_schema_that_was_renamed(
     pool: Pool, operator: psycopg.Connection[TupleRow]
 ) -> None:
@@ -347,6 +355,7 @@ async def test_a_wrong_address_is_told_and_no_password(
     assert "hunter2" not in f"{refused.value} {caplog.text}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", ["read committed", "repeatable read", "serializable"])
 async def test_three_isolation_levels(
     make_pool: MakePool, operator: psycopg.Connection[TupleRow], level: str
@@ -361,6 +370,7 @@ async def test_three_isolation_levels(
         await used(durable)
 
 
+@pytest.mark.slow
 async def test_partitioned_by_hash_of_the_workflow(
     pool: Pool, operator: psycopg.Connection[TupleRow]
 ) -> None:
@@ -391,6 +401,7 @@ async def test_partitioned_by_hash_of_the_workflow(
     assert len(counts.fetchall()) == 8
 
 
+@pytest.mark.slow
 async def test_open_a_url(url: str) -> None:
     """One line opens a store, in a queue and a schema of one's own."""
     async with durable_postgres.open(
@@ -400,6 +411,7 @@ async def test_open_a_url(url: str) -> None:
         assert durable.scheduler.queue == "mine"
 
 
+@pytest.mark.slow
 async def test_prepare_at_once_on_connections_that_have_migrated_before(
     make_pool: MakePool,
 ) -> None:

@@ -100,6 +100,7 @@ async def emptied(request, durable, url, operator, lists_wait_for_analysis):
         yield store, reads
 
 
+@pytest.mark.slow
 async def test_a_wait_list_is_not_read_whole(emptied, operator):
     """[LIM-ORDER] [LIM-WAKE] [LIM-WITHDRAW] Not even before the next analysis."""
     store, reads = emptied

@@ -98,6 +98,7 @@ async def test_transact_own_a_task_that_is_left_behind_writes_nothing(
     assert stocked(operator) == 0
 
 
+@pytest.mark.slow
 async def test_load_shared_whatever_the_search_path_becomes(
     make_pool: Callable[..., AbstractAsyncContextManager[Pool]], durable: PostgresDurable
 ) -> None:

@@ -185,6 +185,7 @@ def meanwhile(call: Callable[[], Awaitable[object]]) -> Callable[[Cursor], Await
     return effect
 
 
+@pytest.mark.slow
 async def test_transact_fenced_nothing_is_held_meanwhile(
     durable: PostgresDurable,
     other: PostgresDurable,

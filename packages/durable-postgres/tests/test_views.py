@@ -62,6 +62,7 @@ def add_backlog(operator, due="-1 minute"):
     operator.execute("VACUUM ANALYZE workflow_queue, workflow_checkpoint, workflow_claim")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("due", ["-1 minute", "1 day"], ids=["beside due", "beside sleeping"])
 async def test_they_agree_with_the_overview(durable, operator, due):
     """[CAT-COUNTS] [CAT-DUE] [QUE-LIST] `queues` counts few and many in different ways."""
@@ -93,6 +94,7 @@ def overview_of(operator):
     ).fetchall()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", ["few", "many", "as on Citus"])
 async def test_the_views_by_name_agree_with_the_overview(durable, operator, monkeypatch, case):
     """[CAT-NAMES] [CAT-NAMED] With many, the backlog lies before the other ids."""
@@ -114,6 +116,7 @@ async def test_the_views_by_name_agree_with_the_overview(durable, operator, monk
         assert [one.workflow for one in listed] == [one for one in ids if one > "w/8"]
 
 
+@pytest.mark.slow
 async def test_the_names_of_a_large_store_are_marked_as_estimates(durable, operator, monkeypatch):
     add_backlog(operator)
     (exact,) = await durable.counts_by_name()
@@ -122,6 +125,7 @@ async def test_the_names_of_a_large_store_are_marked_as_estimates(durable, opera
     assert await durable.counts_by_name() == [replace(exact, is_estimate=True)]
 
 
+@pytest.mark.slow
 async def test_a_sample_of_the_names_misses_nothing_rare(durable, operator, monkeypatch):
     """[CAT-NAMES] The backlog is older than the other wakeups. They share its name or its queue."""
     for workflow in ("bulk/failed", "bulk/retrying", "bulk/running"):
@@ -148,6 +152,7 @@ async def test_a_sample_of_the_names_misses_nothing_rare(durable, operator, monk
     assert sampled in ([], ["bulk"])
 
 
+@pytest.mark.slow
 async def test_very_many_names_are_counted_without_a_sample(durable, operator, monkeypatch):
     operator.execute(WAKEUPS, ("bulk", [f"name{number}/1" for number in range(600)]))
     add_backlog(operator)
@@ -173,6 +178,7 @@ async def test_the_ends_of_each_minute_are_exact(durable, operator, monkeypatch)
     assert counted == [await durable.ended(since) for since in starts]
 
 
+@pytest.mark.slow
 async def test_a_text_is_found_behind_many_ids_that_lack_it(durable, operator):
     """[TAG-CONTAINS] In each state."""
     operator.execute(COMBINATIONS)
@@ -186,6 +192,7 @@ async def test_a_text_is_found_behind_many_ids_that_lack_it(durable, operator):
         assert [one.workflow for one in listed] == ids[:limit], (state, part)
 
 
+@pytest.mark.slow
 def test_a_backlog_costs_far_less_than_a_page_a_workflow(durable, operator):
     add_backlog(operator)
     for statement, params in (
@@ -204,6 +211,7 @@ def test_a_backlog_costs_far_less_than_a_page_a_workflow(durable, operator):
         assert plan["Shared Hit Blocks"] + plan["Shared Read Blocks"] < 1_000, (statement, params)
 
 
+@pytest.mark.slow
 async def test_only_a_large_store_is_estimated(durable, operator, monkeypatch):
     monkeypatch.setattr(_catalog, "_FEW_WORKFLOWS", 5_000)
     await durable.arrive("failed", "input", 1)
@@ -221,6 +229,7 @@ async def test_only_a_large_store_is_estimated(durable, operator, monkeypatch):
     assert await durable.estimate_queues() == await durable.queues()
 
 
+@pytest.mark.slow
 async def test_recent_is_exact_although_it_samples(durable, operator):
     """[CAT-RECENT]"""
     add_backlog(operator)
@@ -251,6 +260,7 @@ def locked(durable, url):
         yield session
 
 
+@pytest.mark.slow
 async def test_a_view_ends_on_the_server_when_its_caller_is_cancelled(
     durable, operator, locked, monkeypatch, caplog
 ):
@@ -292,6 +302,7 @@ async def test_a_page_may_be_as_large_as_any_integer(durable):
     assert len(await durable.workflows(state="due", limit=sys.maxsize)) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("due", "state"), [("-1 minute", "sleeping"), ("1 day", "due")])
 def test_a_state_that_no_wakeup_has_needs_no_scan(durable, operator, due, state):
     """[CAT-NAMED] The server counts the scans of the current transaction."""

@@ -48,6 +48,7 @@ def own_redis():
         yield server
 
 
+@pytest.mark.slow
 async def test_new_limits_clean_up_faster_than_they_come(own_redis, durable, holder):
     await use_rates(durable, holder, range(100))
     let_time_pass(own_redis, 3 * DAY)
@@ -87,6 +88,7 @@ async def test_a_hold_that_0_12_has_ended_is_forgotten_within_a_day(own_redis, d
     assert own_redis.call("ZRANGE", cleanups, 0, -1) == [b"user 0"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("maxmemory", [0, 1], ids=["with room", "full"])
 async def test_a_worker_cleans_up_when_no_slot_is_taken(
     own_redis, durable, holder, maxmemory, monkeypatch

@@ -168,6 +168,7 @@ async def test_a_workflow_that_restarts_rarely_forgets_all_ids_too(busy):
     assert busy.count_ids() == 0
 
 
+@pytest.mark.slow
 async def test_a_restart_after_many_messages_forgets_more_ids_than_it_adds(busy):
     await busy.with_old_ids(MANY)
     await busy.restart([f"new {number}" for number in range(2_000)])

@@ -33,6 +33,7 @@ async def use_names(durable, client, namespace):
             await store.begin(NOW, HOUR)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("own_redis")
 async def test_the_purge_forgets_names_that_are_not_used(durable, client, namespace):
     before = await commands_of(client, durable.sweep(await finish_some(durable)))

@@ -146,6 +146,7 @@ async def test_a_renewal_and_a_pause_are_one_commit(durable: SqliteDurable, cost
     )
 
 
+@pytest.mark.slow
 async def test_next_deep_fifty_that_came_together_lie_on_a_few_pages(
     durable: SqliteDurable,
 ) -> None:

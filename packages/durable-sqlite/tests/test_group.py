@@ -263,6 +263,7 @@ async def test_reads_leave_nothing_open(durable: SqliteDurable) -> None:
     maintenance.close()
 
 
+@pytest.mark.slow
 async def test_a_take_that_is_cancelled_at_its_end_leaves_one_transaction_at_a_time(
     durable: SqliteDurable, path: Path
 ) -> None:

@@ -5,6 +5,8 @@ import sqlite3
 from contextlib import closing
 from datetime import timedelta
 
+import pytest
+
 from durable_core.contract import Slot, Start
 from durable_sqlite import SqliteDurable, _schema, _slots
 
@@ -118,6 +120,7 @@ async def test_expired_slots_do_not_fill_a_limit_that_was_lowered(durable, path)
     assert await acquire(durable, holder, "second", 1) is not None
 
 
+@pytest.mark.slow
 async def test_expired_slots_do_not_hold_up_a_step_behind_many_waiters(durable, path):
     """LIM-ORDER"""
     await durable.start_many([Start(f"w/{number}") for number in range(1_501)])
@@ -138,6 +141,7 @@ async def test_an_expired_slot_that_is_still_stored_is_taken_anew(durable, path)
     assert len(await durable.kept("rate", "w")) == 1
 
 
+@pytest.mark.slow
 async def test_a_commit_of_a_sweep_costs_the_same_among_more_slots(durable, path):
     async def most_instructions_of_a_commit():
         counts = [0]

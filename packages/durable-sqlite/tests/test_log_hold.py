@@ -52,6 +52,7 @@ async def test_the_log_is_held_for_several_stores_on_one_file(path, durable, oth
     assert rows(path) == ["before", "between", "after"]
 
 
+@pytest.mark.slow
 async def test_the_log_of_each_file_is_held(path, durable, tmp_path):
     audit = tmp_path / "audit.db"
     async with SqliteDurable.at(audit):

@@ -122,6 +122,7 @@ async def test_the_commits_of_a_deleted_log_are_saved_immediately(path, durable,
     assert await stored(path) == ["before", "other"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", ["is killed", "closes"])
 @pytest.mark.parametrize("notices", [True, False])
 async def test_a_process_that_has_read_the_files_spoils_no_later_write(
@@ -162,6 +163,7 @@ async def test_a_deleted_log_is_not_saved_once_another_process_has_gone_on(
     assert await stored(path) == ["old", "new"]
 
 
+@pytest.mark.slow
 async def test_a_refused_write_spoils_no_index_that_others_share(path, durable, child):
     """Only the log is deleted. One process notices, another is started, and then a third writes."""
     await durable.arrive("w", "before", 1)
@@ -196,6 +198,7 @@ if input() == "closes":
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", ["closes", "exits"])
 async def test_the_applications_connection_spoils_no_later_write(path, ending):
     def run_application():
@@ -264,6 +267,7 @@ async def test_twin_a_joined_write_goes_to_a_database_that_has_replaced_the_stor
     assert await stored(path) == ["joined"]
 
 
+@pytest.mark.slow
 async def test_twin_checkpoints_and_a_vacuum_of_others_replace_no_log(path, durable):
     with closing(sqlite3.connect(path, isolation_level=None)) as own:
         for statement in "PRAGMA wal_checkpoint(TRUNCATE)", "VACUUM":

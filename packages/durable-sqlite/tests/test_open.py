@@ -273,6 +273,7 @@ def test_a_store_that_is_forgotten_ends_its_thread(path: Path) -> None:
     assert not thread.is_alive()
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
 def test_fork_is_refused_in_the_child_and_harmless_to_the_parent(path: Path) -> None:
     """A process that forks keeps its store; in the child it is refused by name, and a store that is

@@ -84,6 +84,7 @@ async def test_a_killed_worker_s_turn_is_taken_up(durable: SqliteDurable, child:
     assert dict(turn.records or {}) == {"input": 1}
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has locks that prove it")
 async def test_a_killed_worker_s_turn_is_taken_up_at_once(
     durable: SqliteDurable, path: Path, child: Start, monkeypatch: pytest.MonkeyPatch
@@ -112,6 +113,7 @@ async def test_a_killed_worker_s_turn_is_taken_up_at_once(
             await (other if name == "new" else durable).finish(turn, 1)
 
 
+@pytest.mark.slow
 async def test_what_was_acknowledged_survives_a_kill(durable: SqliteDurable, child: Start) -> None:
     """[CKP-RECORD-DURABLE] [CKP-SUPPLY-DURABLE] SIGKILL in the middle of recording: every record
     that was acknowledged is there, in order.

@@ -44,6 +44,7 @@ async def made(path: Path) -> None:
         pass
 
 
+@pytest.mark.slow
 def test_schema_is_printed_as_it_is_applied(path: Path, tmp_path: Path) -> None:
     """`python -m durable_sqlite schema` prints what the store applies: a file that is made with it
     is taken as it is.

@@ -158,6 +158,7 @@ def test_a_store_is_not_credited_with_the_clock_that_every_split_store_has():
     assert "OwnClock" not in report_with().summary
 
 
+@pytest.mark.slow
 def test_a_rule_for_every_method_fails_at_the_level_of_the_call(monkeypatch):
     revive = Durable.revive
 

@@ -329,6 +329,7 @@ async def test_it_serves_asynchronous_clients(proxy: Proxy, server: servers.Redi
     assert server.call("GET", "k") == b"2"
 
 
+@pytest.mark.slow
 def test_a_commit_whose_reply_is_lost_was_made(postgres: servers.PostgresServer) -> None:
     """Postgres has committed; the client has an error and no answer."""
     with servers.fresh_database(postgres) as url, Proxy(url) as proxy:

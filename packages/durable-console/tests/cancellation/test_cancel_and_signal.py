@@ -3,6 +3,7 @@
 import asyncio
 from datetime import timedelta
 
+import pytest
 from click.testing import CliRunner
 
 import durable_core
@@ -29,6 +30,7 @@ async def careful(run: Run):
         await run.step("refund", decline)
 
 
+@pytest.mark.slow
 def test_the_command_says_what_becomes_of_a_failed_workflow(tmp_path):
     url = f"sqlite:///{tmp_path}/shop.db"
 

@@ -109,6 +109,7 @@ def test_another_name_is_refused(shop):
     assert "would wait for '<ship>'" in refused.output
 
 
+@pytest.mark.slow
 def test_the_page_gives_it_up(shop):
     page = shop.page(may_write=True)
     assert "Retry the step" in page

@@ -70,6 +70,7 @@ def test_a_comprehension_may_unpack(tmp_path):
     assert codes(write_shop(tmp_path, "print({**vars(one) for one in set(items)})")) == []
 
 
+@pytest.mark.slow
 def test_json_is_alone_on_stdout():
     write({"shop.py": FLOW})
     command = [sys.executable, "-m", "durable_console", "check", "--json", ".", "shop.py", "gone"]

@@ -10,6 +10,7 @@ from durable_console._cli.options import Trouble, run_command
 from durable_flow.blocking import BlockingClient
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows reports a closed pipe as EINVAL")
 def test_it_ends_without_a_message(tmp_path):
     url = f"sqlite:///{tmp_path}/shop.db"

@@ -26,6 +26,7 @@ def durable(shop: str, *arguments: str, answer: str = "") -> Result:
     return CliRunner().invoke(main, arguments, answer, env={"DURABLE_URL": shop})
 
 
+@pytest.mark.slow
 def test_the_questions_of_a_night_shift_each_have_one_command(shop: str) -> None:
     stuck = durable(shop, "list", "--stuck").output
     assert "invoice/3" in stuck
@@ -57,6 +58,7 @@ def test_a_state_has_the_name_that_it_has_in_python(shop: str) -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_workflow_of_another_queue_is_not_said_to_run_again(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path}/shop.db"
 

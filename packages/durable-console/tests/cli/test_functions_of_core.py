@@ -62,6 +62,7 @@ def test_the_commands_go_on_with_a_workflow_of_core(tmp_path, monkeypatch):
     assert asyncio.run(result()) == Finished(5)
 
 
+@pytest.mark.slow
 def test_the_command_starts_without_an_engine():
     modules = python("-c", "import sys, durable_console._cli; print(*sys.modules)").split()
     engines = "durable_core.run", "durable_flow.runtime.run", "durable_flow.runtime._engine"

@@ -111,6 +111,7 @@ async def test_twin_a_retry_leaves_a_late_failure_to_the_handler_of_its_branch(o
     assert (await outage.state("tolerant/1"), billing.charged) == ("finished", [0])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("url", ["sqlite"], indirect=True)
 async def test_a_late_failure_of_a_batch_takes_a_result(stored):
     billing = Billing(stored, declined=[0, 7], down=range(12))

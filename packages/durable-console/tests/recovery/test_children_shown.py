@@ -25,6 +25,7 @@ async def test_a_part_of_a_tree_has_no_totals(outage):
     assert "descendants: 21 failed" in await outage.cli("tree batch/1")
 
 
+@pytest.mark.slow
 async def test_the_groups_of_a_batch_are_no_cause_of_their_own(outage):
     await outage.fail("batch/1", 60)
     assert "durable:children" not in await outage.cli("list --group")

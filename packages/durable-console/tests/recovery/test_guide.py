@@ -86,6 +86,7 @@ async def test_a_refund_before_the_failure(shop):
     assert (await result(shop.store, "order/7")).cancelled
 
 
+@pytest.mark.slow
 async def test_a_batch(outage):
     billing = Billing(outage, declined=[7], down=range(20, 40))
     outage.functions["billing"] = billing.gathered

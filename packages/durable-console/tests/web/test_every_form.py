@@ -86,6 +86,7 @@ async def everything_in(store):
     return [(one, await store.checkpointer.history(one.workflow)) for one in listed]
 
 
+@pytest.mark.slow
 async def test_no_button_forces_or_ends_work_without_asking(desk):
     presses = await all_presses(desk)
     routes = Site(desk.store, "shop", "", may_write=True)._submissions._acts

@@ -143,6 +143,7 @@ async def test_an_ordinary_value_comes_back_as_it_was_given(seed):
     await check(seed, hazards=False)
 
 
+@pytest.mark.slow
 async def test_a_value_that_would_change_is_refused_by_name():
     """RUN-VALUE, RUN-VALUE-STEP: also after the workflow is revived."""
     refusals = [await check(seed, hazards=True) for seed in range(15)]

@@ -59,6 +59,7 @@ SWEPT = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "fails"), SWEPT)
 async def test_it_ends_as_under_flow_after_a_crash_or_a_hand_over_at_any_store_call(
     trial, name, fails

@@ -309,6 +309,7 @@ async def test_a_plain_cancel_skips_a_request_that_has_failed():
     assert await bench.numbers() == [1, 3]
 
 
+@pytest.mark.slow
 async def test_after_a_lost_worker_a_whole_batch_runs_as_workflows():
     """RUN-ENTITY-BATCH-FAILURE: any of its requests may have killed the process."""
     bench = Tally()
@@ -410,6 +411,7 @@ async def test_a_busy_key_gives_the_only_slot_to_a_job(step, seconds, most):
     assert await bench.numbers() == numbers
 
 
+@pytest.mark.slow
 async def test_a_key_with_many_overdue_timers_gives_the_only_slot_to_a_job():
     """RUN-ENTITY-BATCH-FAIR: their times are earlier than the job's."""
     bench, waited = Tally(timers=lambda _: [(START + HOUR, one) for one in range(2, 50)]), []

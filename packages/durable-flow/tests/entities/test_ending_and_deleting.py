@@ -114,6 +114,7 @@ async def test_deleting_a_key_first_makes_the_calls_that_its_state_shows():
         assert len(await bank.ids("receipt/")) in ({1} if was_shown else {0, 1})
 
 
+@pytest.mark.slow
 async def test_an_interrupted_deletion_can_be_repeated():
     """RUN-ENTITY-DELETE"""
     for calls in itertools.count():

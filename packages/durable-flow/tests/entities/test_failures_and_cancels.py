@@ -221,6 +221,7 @@ async def test_deleting_an_unfinished_request_skips_it(place):
     assert (await bank.balance(), bank.mailed) == (107, [100, 7])
 
 
+@pytest.mark.slow
 async def test_an_interrupted_deletion_of_a_request_can_be_repeated():
     """RUN-ENTITY-COMMIT"""
     for calls in itertools.count():

@@ -83,6 +83,7 @@ async def test_a_different_message_is_logged_and_a_repeat_is_not(later, caplog):
     assert 999 not in bank.booked
 
 
+@pytest.mark.slow
 async def test_a_message_for_a_deleted_request_is_logged(caplog):
     """RUN-ENTITY-HIDDEN"""
     bank = hiding_bank()
@@ -140,6 +141,7 @@ async def ring(file, codec):
         return once, "".join(connection.iterdump())
 
 
+@pytest.mark.slow
 async def test_a_timer_has_the_same_id_in_any_store_and_that_id_is_not_stored(tmp_path):
     """RUN-ENTITY-ID, RUN-ENTITY-HIDDEN: a second store stands for a restored backup."""
     once, stored = await ring(tmp_path / "first.db", Hiding())

@@ -42,6 +42,7 @@ async def test_a_line_behind_a_short_backlog_restarts_after_16_turns():
     assert await longest_iteration(100, handled=20) == 16
 
 
+@pytest.mark.slow
 async def test_a_line_behind_a_longer_backlog_restarts_less_often():
     """RUN-ENTITY-BACKLOG"""
     assert await longest_iteration(400, handled=36) == 32

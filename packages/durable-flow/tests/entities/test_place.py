@@ -131,6 +131,7 @@ async def test_a_request_that_is_retried_goes_to_the_end_of_the_queue():
     assert len(queue.waits) > 25
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_callers_who_give_up_and_ask_again_do_not_starve_jobs():
     """RUN-ENTITY-PLACE: they ask for ten times what the worker can do."""

@@ -42,6 +42,7 @@ async def checkout(run: Run) -> str:
     return reserved.shelf
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("paid", "result"), [(None, "top"), (Failed("declined"), "Refused")])
 async def test_a_crash_test_is_given_the_reply_or_a_refusal(paid, result):
     survived = await crash_everywhere(checkout, {"reserve": Reserved("top"), "pay": paid})

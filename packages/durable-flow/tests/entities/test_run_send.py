@@ -51,6 +51,7 @@ async def test_a_crash_at_any_call_sends_once():
             break
 
 
+@pytest.mark.slow
 async def test_a_cancellation_after_any_crash_undoes_just_what_was_sent():
     """RUN-ENTITY-RUN-SEND"""
     for calls in itertools.count():

@@ -69,6 +69,7 @@ async def test_a_worker_that_wakes_after_another_has_finished_changes_nothing(st
     assert await stall_everywhere(story, partial(in_memory, bench, steps=story.steps)) > 5
 
 
+@pytest.mark.slow
 async def test_a_worker_whose_clock_has_stood_still_deletes_no_request(bench, monkeypatch):
     """RUN-ENTITY-STALL: on a paused machine, its claim still looks fresh to it."""
     monkeypatch.setattr("durable_flow.runtime._claim.Claim._is_short", lambda *_: False)

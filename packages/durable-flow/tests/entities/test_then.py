@@ -126,6 +126,7 @@ async def test_a_request_that_does_not_return_makes_no_calls(office, error):
     assert await office.ids() == ["desk/1", "desk/1/e"]
 
 
+@pytest.mark.slow
 async def test_each_call_is_made_once_after_any_crash(bench):
     """RUN-ENTITY-THEN"""
     for calls in itertools.count():

@@ -114,6 +114,7 @@ async def test_only_a_message_from_before_a_deadline_runs_before_its_timer(has_w
     ]
 
 
+@pytest.mark.slow
 async def test_a_long_backlog_keeps_its_times():
     """RUN-ENTITY-DEADLINE, RUN-ENTITY-TIME: over the restarts of the line."""
     diary = Diary()
@@ -207,6 +208,7 @@ async def tick(step, most):
     return bench, (await ticker.state(bench.store, 1)).count - 1
 
 
+@pytest.mark.slow
 async def test_the_hundredth_timer_that_does_not_move_fails():
     """RUN-ENTITY-SPIN"""
     bench, fired = await tick(0 * MINUTE, most=102)
@@ -214,6 +216,7 @@ async def test_the_hundredth_timer_that_does_not_move_fails():
     assert "move the time when you handle a timer" in await bench.failure()
 
 
+@pytest.mark.slow
 async def test_any_number_of_overdue_timers_fire_if_each_is_later():
     """RUN-ENTITY-SPIN"""
     _, fired = await tick(MINUTE, most=102)

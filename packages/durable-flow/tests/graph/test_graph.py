@@ -112,6 +112,7 @@ async def test_graph_runs_so_many_at_once_and_no_more(probe: Probe) -> None:
     assert most == 3
 
 
+@pytest.mark.slow
 async def test_graph_may_be_long(probe: Probe) -> None:
     """RUN-GRAPH: a chain is no matter of the interpreter's stack."""
 

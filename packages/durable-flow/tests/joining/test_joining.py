@@ -119,6 +119,7 @@ print(client.result(both, 1))
 """
 
 
+@pytest.mark.slow
 def test_steps_of_django_and_sqlalchemy(path):
     """In a process of its own, so that no other test pays for their imports."""
     ended = subprocess.run([sys.executable, "-c", BOTH_ORMS, path], capture_output=True, text=True)

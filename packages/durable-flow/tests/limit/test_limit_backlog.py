@@ -3,6 +3,8 @@
 import asyncio
 from datetime import timedelta
 
+import pytest
+
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_flow.limit import Limit
@@ -37,12 +39,14 @@ async def order_of_steps(mails_ahead: timedelta) -> list[str]:
     return begun
 
 
+@pytest.mark.slow
 async def test_waiters_run_beside_a_later_backlog():
     begun = await order_of_steps(timedelta(0))
     first_half = begun[: len(begun) // 2]
     assert first_half.count("export") >= len(first_half) // WORKER_SLOTS
 
 
+@pytest.mark.slow
 async def test_an_urgent_backlog_runs_before_them():
     begun = await order_of_steps(timedelta(hours=1))
     assert begun[: MAILS - WORKER_SLOTS].count("export") == 0

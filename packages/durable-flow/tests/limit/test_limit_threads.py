@@ -182,6 +182,7 @@ async def test_twin_a_step_keeps_a_slot_that_outlasts_its_wait_for_a_connection(
     assert office.sent == pytest.approx([30, 30, 90, 90], abs=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wait", [0.3, 1.3, 5])
 @in_virtual_time
 async def test_twin_a_backlog_moves_although_each_step_waits_for_a_connection(wait):

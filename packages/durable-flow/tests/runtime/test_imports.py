@@ -58,6 +58,7 @@ def test_the_library_needs_nothing_but_the_standard_library(module: str) -> None
     )
 
 
+@pytest.mark.slow
 def test_every_name_is_listed_before_its_first_use() -> None:
     loaded(
         "import durable_flow.runtime as runtime; "

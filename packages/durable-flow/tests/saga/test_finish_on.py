@@ -381,6 +381,7 @@ async def test_one_give_up_runs_the_undos_that_a_hidden_signal_holds(call, colle
     assert shop.books == shop.REFUNDED
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("answers", [{"unlocked": True}, {}])
 async def test_it_survives_a_crash_at_each_store_call(answers):
     async def do() -> None:

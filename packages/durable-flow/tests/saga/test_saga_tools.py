@@ -49,6 +49,7 @@ DELIVERIES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", DELIVERIES)
 async def test_a_saga_survives_a_crash_test(name):
     def check(ended):

@@ -109,6 +109,7 @@ async def test_the_advice_fits_the_mistake(wrong, fault, advice):
     assert "@" not in message
 
 
+@pytest.mark.slow
 async def test_the_program_that_follows_all_that_advice_passes():
     retry = Retry(first=RETRY.first, on=(ConnectionError, TimeoutError))
     await simulate(*ordering(marking_last, retry=retry))
@@ -162,6 +163,7 @@ def booking_with(error, *caught):
     return judged(booking, lambda sim, ended: ended == Finished(None)), [booking]
 
 
+@pytest.mark.slow
 async def test_a_step_that_gave_up_is_not_blamed_on_the_clock():
     message = await failure_of(*booking_with(ConnectionError))
     assert "'mail' gave up with ConnectionError. Catch `StepFailed`" in message
@@ -219,6 +221,7 @@ async def test_a_charge_of_a_cancelled_job_needs_a_saga():
     await simulate(*ordering(charge), skip=skip)
 
 
+@pytest.mark.slow
 async def test_give_up_after_has_to_outlast_an_outage():
     def polling(give_up_after):
         def pay() -> None:

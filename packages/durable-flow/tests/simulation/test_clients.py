@@ -192,6 +192,7 @@ async def test_a_session_starts_only_what_it_commits(url, mail):
     await engine.dispose()
 
 
+@pytest.mark.slow
 async def test_an_orm_step_and_its_job_happen_once_also_beside_a_crash(url, mail):
     engine = create_engine(url)
 

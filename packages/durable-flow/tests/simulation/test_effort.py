@@ -48,6 +48,7 @@ async def count_turns(_seconds):
         await asyncio.sleep(0)
 
 
+@pytest.mark.slow
 async def test_a_job_is_stopped_without_waiting_for_the_workers_next_poll(monkeypatch):
     monkeypatch.setattr(injection, "sleep", count_turns)
     ends = []

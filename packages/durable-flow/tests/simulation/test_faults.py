@@ -121,6 +121,7 @@ async def test_an_undo_gets_its_faults_when_it_has_something_to_undo():
     assert "skip" not in message
 
 
+@pytest.mark.slow
 async def test_an_undo_with_the_function_of_its_step_gets_faults_too():
     @workflow
     async def order(run) -> None:
@@ -155,6 +156,7 @@ async def test_a_fault_raises_an_error_that_the_policy_retries():
     assert await ledgers_under("outage", picky) == [["a"]]
 
 
+@pytest.mark.slow
 async def test_a_long_batch_gets_a_sample_with_its_first_and_last_item():
     @workflow
     async def batch(run) -> None:
@@ -176,6 +178,7 @@ async def test_each_round_of_a_loop_gets_its_faults():
     assert await ledgers_under("cancel", season) == [["0"], ["0", "1"], [], ["0"]]
 
 
+@pytest.mark.slow
 async def test_a_schedule_outlasts_the_faults_of_its_runs():
     @workflow
     async def report(run) -> None:
@@ -190,6 +193,7 @@ async def test_a_schedule_outlasts_the_faults_of_its_runs():
     await simulate(scenario, [report])
 
 
+@pytest.mark.slow
 async def test_an_inbox_and_a_deploy():
     def version(name):
         @workflow
@@ -238,6 +242,7 @@ async def test_a_cancelled_simulation_leaves_the_process_as_it_was():
     await simulate(judged(pair), [pair], skip=FAULTS - {"crash"})
 
 
+@pytest.mark.slow
 async def test_an_undo_also_runs_without_its_step():
     @workflow
     async def order(run) -> None:

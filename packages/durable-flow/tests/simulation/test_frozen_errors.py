@@ -67,6 +67,7 @@ def plain_bank():
     banks[0] = Bank()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("function", [pay, pay_async])
 async def test_a_service_and_its_faults_raise_it(function):
     order = ordering(function)

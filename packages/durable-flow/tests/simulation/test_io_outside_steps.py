@@ -304,6 +304,7 @@ async def test_io_that_raises_is_named_whatever_becomes_of_the_error(shop, head,
     await shop.assert_named()
 
 
+@pytest.mark.slow
 @in_turn(
     pytest.mark.parametrize("head", [ENTITY, NO_STEPS], ids=["steps", "no steps"]),
     pytest.mark.parametrize("caught", [(), (Exception,)]),

@@ -83,6 +83,7 @@ async def test_a_signal_after_the_cancel_is_explained():
     assert "`if not sim.cancelled`" in message
 
 
+@pytest.mark.slow
 async def test_random_ids_and_threads_change_no_message():
     @workflow
     def batch(run) -> None:
@@ -99,6 +100,7 @@ async def test_random_ids_and_threads_change_no_message():
     assert len(messages) == 1
 
 
+@pytest.mark.slow
 async def test_many_outages_hide_no_other_failed_line():
     @workflow
     async def long(run) -> None:

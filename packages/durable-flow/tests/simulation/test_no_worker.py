@@ -109,6 +109,7 @@ async def test_workers_stay_if_a_workflow_has_a_deadline():
     await simulate(scenario, [payment], skip=OF_STEPS)
 
 
+@pytest.mark.slow
 async def test_a_cancellation_waits_until_a_sleep_has_ended():
     @workflow(retry=Retry())
     async def cooling_off(run: Run) -> None:

@@ -22,6 +22,7 @@ def purge_with(**options):
     return purge
 
 
+@pytest.mark.slow
 async def test_a_listed_job_runs_by_its_cron_under_each_fault():
     runs = []
 

@@ -48,6 +48,7 @@ def collecting(flow, *, as_child=False):
     return scenario, [flow, order]
 
 
+@pytest.mark.slow
 async def test_a_cancellation_overtakes_the_signal_above_finish():
     message = await failure_of(*collecting(careless_pickup))
     assert message.startswith(
@@ -61,6 +62,7 @@ async def test_a_cancellation_overtakes_the_signal_above_finish():
     assert await failure_of(*collecting(careless_pickup), skip=FAULTS, only=only) == message
 
 
+@pytest.mark.slow
 async def test_the_cancellation_of_a_parent_overtakes_it_too():
     message = await failure_of(*collecting(careless_pickup, as_child=True), skip=OF_STEPS)
     assert "careless_pickup/1 waits while no worker runs, and order/1 is cancelled" in message
@@ -71,6 +73,7 @@ async def test_twin_finish_on_keeps_the_signal_that_came_first(as_child):
     await simulate(*collecting(pickup, as_child=as_child), skip=OF_STEPS)
 
 
+@pytest.mark.slow
 async def test_twin_a_cancellation_during_one_child_follows_the_signal_of_its_sibling():
     @workflow(retry=Retry())
     async def order(run: Run) -> None:
@@ -126,6 +129,7 @@ async def added_runs(send):
     return len(runs) - without
 
 
+@pytest.mark.slow
 async def test_it_adds_one_run_for_each_workflow_that_has_unread_signals():
     async def send(store):
         for key in 1, 2:

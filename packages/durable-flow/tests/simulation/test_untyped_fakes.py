@@ -39,6 +39,7 @@ async def price(run: Run) -> int:
     return quote.cents
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "choose",
     [

@@ -28,6 +28,7 @@ def part_with(reserve, retry, days):
     return part
 
 
+@pytest.mark.slow
 @in_turn(
     pytest.mark.parametrize("days", [0, 2]),
     pytest.mark.parametrize(
@@ -89,6 +90,7 @@ async def test_check_accepts_a_saga_that_follows(retry, tells):
     assert not any("coupon" in key for key in survived.keys)
 
 
+@pytest.mark.slow
 async def test_a_cancellation_during_a_later_step_is_not_refused():
     @workflow
     async def order(run: Run) -> None:
@@ -102,6 +104,7 @@ async def test_a_cancellation_during_a_later_step_is_not_refused():
     assert any("tell" in ended.steps for ended in failed)
 
 
+@pytest.mark.slow
 async def test_twin_check_finds_a_later_wait_whose_cancellation_refunds_nothing():
     @workflow
     async def order(run: Run) -> None:
@@ -132,6 +135,7 @@ async def test_twin_check_finds_a_cleanup_that_gives_up_and_refunds_nothing():
         await crash_everywhere(order, check=lambda ended: "tell" not in ended.steps)
 
 
+@pytest.mark.slow
 async def test_twin_check_sees_cancellations_after_a_give_up_that_follows_a_timeout():
     @workflow
     async def order(run: Run) -> None:

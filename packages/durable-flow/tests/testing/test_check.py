@@ -127,6 +127,7 @@ async def test_it_cancels_while_a_step_runs():
     assert (without_check, len(calls)) == (3, 5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [{"retry": Retry(attempts=3)}, {}])
 async def test_it_cancels_while_a_step_waits_for_its_retry(options):
     """RUN-SETTLE-CHECK: its own retry or the worker's. Only then the second ends without it."""

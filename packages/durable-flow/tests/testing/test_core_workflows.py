@@ -47,6 +47,7 @@ async def test_its_io_outside_a_step_is_found(tmp_path):
         await crash_everywhere(careless, fail_on_io=True)
 
 
+@pytest.mark.slow
 async def test_a_simulation_finds_its_repeated_effect():
     charges = []
 

@@ -72,6 +72,7 @@ async def saga(run: Run[MemoryEffect]) -> str:
     return "charged"
 
 
+@pytest.mark.slow
 async def test_a_body_that_keeps_to_its_run_survives() -> None:
     """RUN-SETTLE: it gives the value, the keys in order, and how often it was crashed."""
     survived = await crash_everywhere(
@@ -123,6 +124,7 @@ async def test_an_unanswered_timeout_takes_its_default() -> None:
     assert (await crash_everywhere(saga, value="piano")).value == "refused"
 
 
+@pytest.mark.slow
 async def test_branches_survive_in_any_order() -> None:
     """Results belong to names."""
 

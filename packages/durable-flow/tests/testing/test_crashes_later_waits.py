@@ -46,6 +46,7 @@ async def test_a_late_answer_reaches_the_second_wait(during_steps):
     assert reminded == ({1} if during_steps else set())
 
 
+@pytest.mark.slow
 async def test_a_late_answer_reaches_the_wait_after_an_asyncio_timeout():
     async def limited(run: Run) -> int | None:
         for number in range(3):

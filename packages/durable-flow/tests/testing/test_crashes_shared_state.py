@@ -44,6 +44,7 @@ async def test_branches_that_share_a_counter_and_a_list_survive(pause):
     assert dict(survived.value) == {1: 4, 2: 8, 3: 12}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("decides", ["the name", "the call", "the result"])
 async def test_branches_that_depend_on_real_time_are_found(decides):
     began = time.time()

@@ -50,6 +50,7 @@ async def results_by_step(body, answers, **options) -> dict[str, set[object]]:
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", WAITS)
 async def test_a_waiting_branch_hears_the_answer_during_each_step(kind):
     """RUN-SETTLE-DURING"""
@@ -60,6 +61,7 @@ async def test_a_waiting_branch_hears_the_answer_during_each_step(kind):
     }
 
 
+@pytest.mark.slow
 async def test_a_loop_that_ignores_its_stop_signal_is_found_only_with_the_option():
     """RUN-SETTLE-DURING"""
 
@@ -93,6 +95,7 @@ def export(tidy, slipped=None):
     return body
 
 
+@pytest.mark.slow
 async def test_a_signal_interrupts_the_step_that_it_races():
     found = await results_by_step(export(do), {"abort": True})
     assert found["export"] == {Finished("aborted")}

@@ -288,6 +288,7 @@ async def test_twin_a_codec_may_do_io(shop):
     assert (await crash_everywhere(order, codec=Codec(), fail_on_io=True)).crashes > 1
 
 
+@pytest.mark.slow
 async def test_concurrent_tests_are_each_watched_and_leave_no_hook(shop):
     before = hooks()
     right, wrong = shop.workflow(RIGHT["steps"]), shop.workflow("peer.send(b'x')  # here", "def")

@@ -98,6 +98,7 @@ async def test_no_filter_makes_it_an_error(monkeypatch):
     assert ["'account'" in str(one) for one in shown] == [True]
 
 
+@pytest.mark.slow
 async def test_a_loop_that_never_ends_warns_while_it_runs():
     answers = {"answers": Messages("fine")}
 

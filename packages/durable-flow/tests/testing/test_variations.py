@@ -70,6 +70,7 @@ RACES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("said", RACES)
 async def test_it_finds_a_fault_on_the_path_of_the_other_winner(said):
     """RUN-SETTLE: and says which timing leads there."""
@@ -77,6 +78,7 @@ async def test_it_finds_a_fault_on_the_path_of_the_other_winner(said):
         await crash_everywhere(racing(*RACES[said], slips="before"), {"paid": True})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("said", RACES)
 async def test_a_correct_race_passes_and_no_effect_of_the_other_path_runs(said):
     """RUN-SETTLE: a test may count what the effects did."""
@@ -85,6 +87,7 @@ async def test_a_correct_race_passes_and_no_effect_of_the_other_path_runs(said):
     assert "other" not in done
 
 
+@pytest.mark.slow
 async def test_with_explore_it_runs_the_effects_of_the_other_path():
     """RUN-SETTLE: once, and so it finds what comes after them."""
     with pytest.raises(AssertionError, match="slipped"):
@@ -94,6 +97,7 @@ async def test_with_explore_it_runs_the_effects_of_the_other_path():
     assert done.count("other") == 1
 
 
+@pytest.mark.slow
 async def test_cleanup_and_compensation_survive():
     """RUN-SETTLE: the engine acts as under a worker, and known steps do not run again."""
     shop = Orders()

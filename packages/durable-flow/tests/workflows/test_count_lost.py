@@ -143,6 +143,7 @@ def test_eager_mode_runs_the_job_once():
     assert paid == [5]
 
 
+@pytest.mark.slow
 async def test_crash_everywhere_accepts_retries_and_races():
     errors = [OSError()]
 

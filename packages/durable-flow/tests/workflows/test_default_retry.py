@@ -137,6 +137,7 @@ async def test_a_child_does_not_inherit_it(store):
     assert service.calls == 1
 
 
+@pytest.mark.slow
 async def test_an_undo_and_a_finish_outlast_it(store):
     undo, finish = Service(30), Service(30)
 

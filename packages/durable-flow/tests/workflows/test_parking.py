@@ -193,6 +193,7 @@ async def test_again_begins_in_a_new_thread():
     assert len(bench.threads) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("function", "cached", "advice"),
     [(add, False, "@workflow(cached=True)"), (in_with, True, "in_with"), (add, True, None)],

@@ -204,6 +204,7 @@ async def test_the_finish_of_a_saga_refuses_it():
     assert "a retry= that can end" in listed.reason
 
 
+@pytest.mark.slow
 async def test_a_simulation_waits_for_its_end(monkeypatch):
     monkeypatch.setattr("durable_flow.testing._simulation.injection._MOST_FAILURES", 2)
 

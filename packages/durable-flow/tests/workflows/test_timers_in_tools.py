@@ -60,6 +60,7 @@ async def until_it_waits(store, key):
         await asyncio.sleep(SHORT)
 
 
+@pytest.mark.slow
 async def test_a_crash_anywhere_keeps_what_the_timers_did():
     """RUN-ORDER-TIMER"""
     assert (await crash_everywhere(ordering(SHORT), {"approved": True})).value >= 5

@@ -408,6 +408,7 @@ async def test_a_wrapper_cannot_pass_a_later_version_for_the_first(store):
     assert "has not begun with version 2" in (await v1.status(store, 1)).reason
 
 
+@pytest.mark.slow
 async def test_the_test_tools_take_versions():
     assert (await crash_everywhere(v2, {"go": "ship"})) is not None
 

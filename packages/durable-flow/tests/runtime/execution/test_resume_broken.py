@@ -227,6 +227,7 @@ async def test_resume_cancelled_before_its_body_began_calls_nothing(probe: Probe
         await task
 
 
+@pytest.mark.slow
 async def test_resume_many_at_once_in_one_loop_do_not_mix() -> None:
     """RUN-RESUME-OUTCOME: two hundred passes share a loop, and each has its own waits and
     values.

@@ -197,6 +197,7 @@ async def test_a_parent_that_is_cancelled_before_it_meets_its_finished_child_end
     assert (await shop.result("order")).cancelled
 
 
+@pytest.mark.slow
 async def test_a_fan_out_that_is_started_again_runs_only_its_unfinished_children():
     """RUN-CHILD-DELETED: also if they are divided among groups."""
     shop = Shop()

@@ -120,6 +120,7 @@ async def test_a_late_child_in_a_group_is_raised_as_the_failure_of_the_group(ite
     assert await depot.pass_by(HOUR) == Finished(kind)
 
 
+@pytest.mark.slow
 async def test_the_options_outlast_a_crash_at_any_write():
     """RUN-CHILD-OPTIONS"""
     functions = {"order": ship_all([900, 900], **OPTIONS), "parcel": Depot().parcel}

@@ -143,6 +143,7 @@ async def test_the_groups_of_a_later_iteration_find_each_other():
     assert sorted(shop.log) == list(shop.sellers)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sellers", [12, 36])
 async def test_revived_groups_keep_to_at_once(sellers):
     """RUN-CHILDREN-STUCK: the first group had got all slots before it failed."""

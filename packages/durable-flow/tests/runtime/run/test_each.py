@@ -150,6 +150,7 @@ async def test_who_revives_a_workflow_gives_all_failed_pages_their_attempts_agai
     assert [pages.calls.count(page) for page in range(4)] == [3, 2, 4, 1]
 
 
+@pytest.mark.slow
 async def test_crashes_change_nothing() -> None:
     """RUN-EACH, RUN-EACH-FAILURES, RUN-SETTLE: crashed after each record it ends as it did
     without.

@@ -109,6 +109,7 @@ async def test_a_cancellation_ends_the_running_children_and_starts_no_more(most)
     assert {listed.state for listed in await workflows(shop.store)} == {"finished"}
 
 
+@pytest.mark.slow
 async def test_children_survive_every_crash():
     async def body(run: Run) -> list[int]:
         return await run.children("item", "square", [1, 2, 3], returns=int, at_once=2)

@@ -194,6 +194,7 @@ async def test_no_crash_at_the_failure_runs_it_again(error):
     await check_each_crash(error, depth=0)
 
 
+@pytest.mark.slow
 async def test_no_crash_at_the_failure_of_a_parent_runs_it_again():
     """RUN-STEP-LOST-REVIVE"""
     await check_each_crash(OSError, depth=2)

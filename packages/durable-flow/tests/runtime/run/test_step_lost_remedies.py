@@ -61,6 +61,7 @@ async def test_a_second_cancel_repeats_no_counted_step_if_only_the_root_is_reviv
         assert shop.tried["pay"] == revivals
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", SHAPES)
 async def test_a_crash_repeats_no_counted_step_if_only_the_root_is_revived(shape):
     """Kills the worker at each write around the first failure."""

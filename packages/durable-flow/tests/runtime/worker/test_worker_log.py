@@ -64,6 +64,7 @@ payment/42: attempt 2 failed in step 'charge': KeyError: 'iban' (shop.py:10); no
 """  # noqa: E501
 
 
+@pytest.mark.slow
 def test_work_log_the_first_mistake_is_printed_without_any_logging_configured(
     tmp_path: Path,
 ) -> None:

@@ -239,6 +239,7 @@ async def test_cancel_ends_all_steps_of_each_at_once() -> None:
     assert shop.ran in (["a", "b", "swept"], ["a", "b", "c", "swept"])
 
 
+@pytest.mark.slow
 async def test_cancel_after_every_record_and_crash_after_every_later_one() -> None:
     """RUN-CANCEL: `crash_everywhere` does that, and accuses no correct body."""
     shop = Shop()

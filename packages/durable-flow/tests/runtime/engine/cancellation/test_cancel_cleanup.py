@@ -371,6 +371,7 @@ async def test_no_step_of_a_gather_begins_while_the_first_looks_for_a_cancellati
     assert shop.done == []
 
 
+@pytest.mark.slow
 async def test_protection_ends_after_a_thousand_steps(caplog):
     """RUN-CANCEL-CLEANUP: the passes in between do not reset the count."""
     shop = Shop()

@@ -249,6 +249,7 @@ async def test_exceptions_are_recorded_once_although_their_write_is_cancelled(sh
     assert len(await exception_records(shop)) == 2
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_branch_does_not_get_the_exception_once_the_pass_has_suspended():
     """RUN-CAUGHT-CLEANUP"""

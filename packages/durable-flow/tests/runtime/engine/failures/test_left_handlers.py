@@ -363,6 +363,7 @@ async def test_a_fix_does_not_ship_after_another_branch_has_gone_on(shop):
     assert "ship" not in shop.done
 
 
+@pytest.mark.slow
 @in_virtual_time
 async def test_a_branch_that_polls_does_not_put_off_the_refusal():
     async def beside_polling(shop, run, what):

@@ -53,6 +53,7 @@ async def test_a_replay_waits_for_the_slot_that_it_needs(probe):
     await other
 
 
+@pytest.mark.slow
 async def test_a_replay_that_gets_no_slot_suspends_and_keeps_the_order(probe, caplog):
     """RUN-SUSPEND-SHARED, RUN-ORDER: it gives its own slot back, and writes nothing."""
     slots = asyncio.Semaphore(2)
@@ -98,6 +99,7 @@ async def test_a_step_is_not_skipped_if_no_task_shows_who_holds_its_lock(probe, 
     assert await probe.advance(body) == Completed("fetched")
 
 
+@pytest.mark.slow
 async def test_a_removed_step_is_skipped_when_the_pass_holds_all_slots(probe):
     """RUN-ORDER-CHANGED: nobody else could give a slot back."""
     await probe.advance(quoting(asyncio.Semaphore(2)))

@@ -119,6 +119,7 @@ async def test_suspend_settle_does_not_wait_for_branches_behind_a_semaphore_held
     assert [effect.runs for effect in effects] == [1, 1, 0, 0]
 
 
+@pytest.mark.slow
 async def test_suspend_settle_counts_a_replay_as_a_move(probe: Probe) -> None:
     """RUN-SUSPEND-SETTLE: branches that hand something on are all reached on a replay too, where
     their steps take no time.

@@ -243,6 +243,7 @@ async def test_only_except_finally_and_exit_are_cleanups(function, fails):
         assert [found for _, found in seen] == [expected for expected, _ in seen]
 
 
+@pytest.mark.slow
 async def test_a_long_function_is_no_different():
     padding = "".join(f"        number = {number}.5\n" for number in range(300))
     source = (

@@ -192,6 +192,7 @@ async def costs_of_cancellation(body, monkeypatch):
     return calls
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("calling", "way"),
     [(with_children, gathered), (with_children, shielded), (with_signals, in_many_sagas)],

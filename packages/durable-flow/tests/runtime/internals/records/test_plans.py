@@ -220,6 +220,7 @@ async def test_a_value_that_nearly_fits_fares_the_same_with_and_without_a_plan(s
     assert 0.3 < await compare_drawn(lambda seed: NearMisses(seed).draw(), seeds, caplog) < 0.8
 
 
+@pytest.mark.slow
 async def test_a_plan_changes_nothing_for_a_value_of_any_supported_type(caplog):
     def draw(seed):
         return Types(seed, hazards=seed % 2).draw(2)

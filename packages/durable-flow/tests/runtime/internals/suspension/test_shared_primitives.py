@@ -90,6 +90,7 @@ async def test_a_branch_at_a_shared_primitive_is_waited_for(probe, kind):
     assert mail.runs == 1
 
 
+@pytest.mark.slow
 async def test_a_pass_that_gives_up_waiting_says_so_and_comes_back(probe, caplog):
     """RUN-SUSPEND-SHARED: nothing else would wake the workflow."""
     event, mail, window = asyncio.Event(), Effect("sent"), timedelta(seconds=0.05)
@@ -237,6 +238,7 @@ async def test_an_event_of_a_module_needs_no_walk_of_the_heap(probe, walks, monk
     assert walks == []
 
 
+@pytest.mark.slow
 async def test_an_event_that_a_collection_has_left_shared_needs_no_more(probe, walks, monkeypatch):
     """RUN-SUSPEND-HEAP"""
     monkeypatch.setattr(heap, "_COLLECT_EVERY", 0)
