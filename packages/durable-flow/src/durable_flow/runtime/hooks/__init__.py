@@ -12,14 +12,13 @@ They are protocols, and know nothing of how a pass replays its calls.
 | `turn` | learn how a worker's turn goes, and act at its end |
 """
 
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
-if TYPE_CHECKING:
-    from durable_flow.runtime.hooks.attempt import Attempts
-    from durable_flow.runtime.hooks.gate import Gates
-    from durable_flow.runtime.hooks.note import Notes
-    from durable_flow.runtime.hooks.turn import Turns
-    from durable_flow.runtime.hooks.wait import Waits
+lazy from durable_flow.runtime.hooks.attempt import Attempts
+lazy from durable_flow.runtime.hooks.gate import Gates
+lazy from durable_flow.runtime.hooks.note import Notes
+lazy from durable_flow.runtime.hooks.turn import Turns
+lazy from durable_flow.runtime.hooks.wait import Waits
 
 __all__ = ["Hooks"]
 

@@ -64,13 +64,12 @@ from durable_flow.runtime.history._records import NEXT_CONTEXT, format_1_keys
 from durable_flow.runtime.history._results import VALUE_PREFIXES
 from durable_flow.runtime.history._sagas import AT_FINISH, ENTERED
 from durable_flow.runtime.history.signals import _SignalIndex, holds_signals, unread_signals  # pyright: ignore[reportPrivateUsage]
+lazy from durable_flow.runtime._engine.records.step_events import StepEvents
+lazy from durable_flow.runtime.events import Observer
 
 if TYPE_CHECKING:
     # For pyright, a `cached_property` does not satisfy a property of `Notes`.
     from builtins import property as cached_property
-
-    from durable_flow.runtime._engine.records.step_events import StepEvents
-    from durable_flow.runtime.events import Observer
 else:
     from functools import cached_property
 
