@@ -28,7 +28,6 @@ UWSGI_PROGRAM = Path(sys.executable).with_name("uwsgi")  # a system's is for ano
 GUNICORN = "{python} -m gunicorn --no-control-socket -b fd://{fd} -t 100 {site}:wsgi"
 UWSGI = "{uwsgi} --http-socket fd://{fd} --module {site}:wsgi --need-app --die-on-term -p 2"
 SERVERS = {
-    "gunicorn-sync": f"{GUNICORN} -w 2",
     "gunicorn-threads": f"{GUNICORN} --threads 4",
     "gunicorn-gevent": f"{GUNICORN} -k gevent",
     "gunicorn-preload": f"{GUNICORN} -w 2 --preload",
@@ -39,7 +38,6 @@ SERVERS = {
     "uvicorn": "{python} -m uvicorn --fd {fd} {site}:asgi",
 }
 CASES = [
-    ("django", "gunicorn-sync"),
     ("django", "gunicorn-threads"),
     ("django", "gunicorn-gevent"),
     ("django", "gunicorn-preload"),

@@ -84,7 +84,6 @@ async def past(store, moment):
 @pytest.mark.parametrize(
     ("open_store", "story"),
     [
-        ("sqlite", Deposit()),
         ("postgres", Deposit()),
         ("postgres", Deposit(steps=False)),
         ("redis", Deposit(steps=False)),

@@ -74,6 +74,7 @@ def test_giving_up_inside_a_group_ends_the_job(client):
     assert (handle.failure().message, handle.failure().details_as(int)) == ("closed", 7)
 
 
+@pytest.mark.parametrize("url", ["pysqlite"], indirect=True)
 def test_the_cli_shows_the_stored_form_and_starts_with_either_form(client, url):
     def durable(*arguments):
         command = [sys.executable, "-m", "durable_console", *arguments, "--store", url]

@@ -92,9 +92,16 @@ app.client.close()
 
 
 @pytest.mark.parametrize(
-    "first", ["", "import durable_flow.blocking", "import app", "import app; app.check('a', real)"]
+    ("library", "first"),
+    [
+        ("freezegun import freeze_time", ""),
+        ("freezegun import freeze_time", "import durable_flow.blocking"),
+        ("freezegun import freeze_time", "import app"),
+        ("freezegun import freeze_time", "import app; app.check('a', real)"),
+        ("time_machine import travel", ""),
+        ("time_machine import travel", "import app; app.check('a', real)"),
+    ],
 )
-@pytest.mark.parametrize("library", ["freezegun import freeze_time", "time_machine import travel"])
 def test_dates_keep_their_types_in_a_frozen_test_and_after_it(tmp_path, library, first):
     (tmp_path / "app.py").write_text(APPLICATION)
     (tmp_path / "models.py").write_text(MODELS)

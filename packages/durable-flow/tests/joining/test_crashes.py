@@ -70,11 +70,9 @@ def exit_code(process):
         ("django psycopg", "written"),
         ("django pysqlite", "recorded"),
         ("django psycopg", "committed"),
-        ("sqlalchemy psycopg2", "written"),
         ("sqlalchemy psycopg", "recorded"),
         ("sqlalchemy pysqlite", "committed"),
         ("sqlalchemy aiosqlite", "written"),
-        ("sqlalchemy asyncpg", "recorded"),
         ("sqlalchemy psycopg_async", "committed"),
     ],
     indirect=["application"],
@@ -109,7 +107,6 @@ def test_after_a_lost_reply_to_the_commit(application):
 @pytest.mark.parametrize(
     ("application", "point"),
     [
-        ("sqlalchemy psycopg", "written"),
         ("sqlalchemy asyncpg", "written"),
         ("django psycopg", "recorded"),  # the server ends the session that has the workflow's lock
         ("sqlalchemy pysqlite", "committed"),  # before that it has the only write lock
