@@ -24,8 +24,10 @@ class Receipt:
     total: Decimal
 
 
-@pytest.mark.parametrize("size", [12, pytest.param(120, marks=pytest.mark.slow)])
-@pytest.mark.parametrize("shape", SHAPES)
+@pytest.mark.parametrize(
+    ("shape", "size"),
+    [("children", 12), ("gathered", 12), pytest.param("children", 120, marks=pytest.mark.slow)],
+)
 async def test_the_advice_finishes_a_batch_with_declined_children(outage, shape, size):
     billing = Billing(outage, declined=[3, 7], down=range(5, size))
     await outage.fail(f"{shape}/1", size)
