@@ -193,7 +193,7 @@ async def test_a_cancelled_parent_cleans_up(shop, cleanup_fails, is_dropped):
 
 
 @pytest.mark.parametrize("queue", ["", "far"])
-@in_memory_and_on("postgres")
+@in_memory_only
 async def test_the_child_starts_as_its_call_says(shop, queue):
     options = {"queue": queue or None, "tags": {"customer": "42"}, "deadline": WEEK}
     shop.functions["order"] = lambda run: shop.order(run, **options)

@@ -60,7 +60,11 @@ async def fleet_at(place, queues=None):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("queues", [None, ["idle", "chats"]], ids=["one queue", "several"])
+@pytest.mark.parametrize(
+    ("shared_place", "queues"),
+    [("sqlite", None), ("postgres", ["idle", "chats"]), ("redis", None)],
+    indirect=["shared_place"],
+)
 async def test_a_chat_stays_with_its_worker_and_moves_when_that_stops(shared_place, queues):
     async with shared_place.open() as client, fleet_at(shared_place, queues) as fleet:
         await start(client, "chat/1", queue=queues and queues[-1])
