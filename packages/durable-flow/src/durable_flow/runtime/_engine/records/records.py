@@ -220,9 +220,7 @@ class Records[E = Never]:
     def _create_events(self) -> StepEvents | None:
         if self._observer is None:
             return None
-        from durable_flow.runtime._engine.records import step_events
-
-        return step_events.StepEvents(self._observer, self.claim.holder)
+        return StepEvents(self._observer, self.claim.holder)
 
     def extend(self, news: Mapping[str, object]) -> None:
         """Adds `news`, all records after the loaded ones, as a cached pass begins a new turn."""
