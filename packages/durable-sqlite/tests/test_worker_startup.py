@@ -4,8 +4,8 @@ import asyncio
 from datetime import timedelta
 
 from durable_core.contract import Finished
+from durable_core.engines import postponing
 from durable_flow.runtime import Run, Worker, result, start
-from durable_flow.runtime.worker._loop import routing as _routing
 from durable_flow.runtime.worker._loop import startup as _startup
 from durable_sqlite import SqliteDurable
 
@@ -18,7 +18,7 @@ async def report(run: Run) -> int:
 
 async def test_a_workflow_that_another_queue_has_postponed_stays_there(durable, path, monkeypatch):
     """RUN-WORK-UNKNOWN: its id comes first, so it is passed before the other one is woken."""
-    monkeypatch.setattr(_routing, "while_function_is_missing", lambda _: HOUR)
+    monkeypatch.setattr(postponing, "while_function_is_missing", lambda _: HOUR)
     monkeypatch.setattr(_startup, "_TIMEOUT", 60.0)
     async with SqliteDurable.at(path, queue="gpu") as gpu:
         for store, workflow in (gpu, "report/1"), (durable, "report/2"):

@@ -5,7 +5,7 @@ import os
 import socket
 from asyncio.tasks import sleep
 from collections.abc import AsyncGenerator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from datetime import timedelta
 from functools import partial
 from typing import Never, cast
@@ -13,7 +13,7 @@ from typing import Never, cast
 from durable_core import keys
 from durable_core._backoff import Retry, as_policy, refuse_time_limit, while_store_is_away
 from durable_core._engine.foreign import refuse_counted_limits
-from durable_core._engine.turn import ActiveTurn
+from durable_core._engine.turn import ActiveTurn, WorkerState
 from durable_core._log import log
 from durable_core._marks import needs_restart
 from durable_core._open import Store, open
@@ -22,6 +22,7 @@ from durable_core.backend._lookups import monotonic_of
 from durable_core.backend.urls import StoreUrl
 from durable_core.contract import Durable, Turn
 from durable_core.engines.claim import BUDGET, Claim
+from durable_core.engines.postponing import Postponements, wake_postponed
 from durable_core.errors import Misconfigured, SchemaMismatch
 from durable_core.history.sealing import Sealer
 
@@ -32,6 +33,7 @@ type _Functions[E] = _Named[E] | Sequence[WorkflowFunction[E, object]]
 
 _RETRY = Retry()
 _GRACE = timedelta(seconds=30)
+_STARTUP_SECONDS = 1.0
 
 
 class Worker[E]:
@@ -74,7 +76,7 @@ class Worker[E]:
         self._check_options()
         self._name = f"{socket.gethostname()}:{os.getpid()} core"
         self._monotonic = monotonic_of(store)
-        self._sealer = Sealer.of(store)
+        self._postponements = Postponements()
         self._turns: dict[asyncio.Task[None], ActiveTurn[E]] = {}
 
     def _check_options(self) -> None:
@@ -127,17 +129,26 @@ class Worker[E]:
         """
         named = _by_name(functions)
         async with self._requeuing():
-            while await self._begin_turns(named, wait=timedelta(0)):
+            state = self._new_state(named)
+            while await self._begin_turns(state, named, wait=timedelta(0)):
                 await self._wait_for_turns()
 
+    def _new_state(self, named: _Named[E]) -> WorkerState[E]:
+        sealer = Sealer.of(self._store)
+        return WorkerState(self._store, self._name, named, self._retry, sealer, self._postponements)
+
     async def _take_turns(self, named: _Named[E]) -> None:
+        state = self._new_state(named)
+        with suppress(Exception):  # a postponed workflow becomes due by itself too
+            async with asyncio.timeout(_STARTUP_SECONDS):
+                await wake_postponed(self._store, partial(_find_function, named=named))
         failures = 0
         while True:
             if len(self._turns) >= self._limit:
                 await asyncio.wait(self._turns, return_when=asyncio.FIRST_COMPLETED)
                 continue
             try:
-                await self._begin_turns(named, wait=self._lease / 3)
+                await self._begin_turns(state, named, wait=self._lease / 3)
                 failures = 0
             except Exception as error:
                 if isinstance(error, (Misconfigured, SchemaMismatch)) or needs_restart(error):
@@ -147,7 +158,9 @@ class Worker[E]:
                     log.warning("the store is unavailable (%s): retrying", type(error).__name__)
                 await sleep(while_store_is_away(self._lease).delay(failures).total_seconds())
 
-    async def _begin_turns(self, named: _Named[E], wait: timedelta) -> Sequence[Turn]:
+    async def _begin_turns(
+        self, state: WorkerState[E], named: _Named[E], wait: timedelta
+    ) -> Sequence[Turn]:
         """Takes as many due workflows as there is room for, and begins a task for each."""
         room = self._limit - len(self._turns)
         # Claim twice what a step may take: a step can begin with only half of the claim's budget
@@ -160,7 +173,7 @@ class Worker[E]:
             claim = Claim(turn.holder, budget, self._lease, self._monotonic, sent, arrived)
             function = _find_function(turn.holder.workflow, named)
             execute = None if function is None else partial(execute_pass, function=function)
-            active = ActiveTurn(self._store, self._sealer, self._retry, turn, claim, execute)
+            active = ActiveTurn(state, turn, claim, execute)
             task = asyncio.create_task(active.see_through())
             self._turns[task] = active
             task.add_done_callback(self._turns.pop)

@@ -59,7 +59,7 @@ async def test_a_workflow_without_a_function_is_left_to_other_workers(shop, work
         await Worker(shop.store, retry=Retry(attempts=1)).settle({"": greet})
     (listed,) = await shop.store.workflows()
     assert listed.state != "failed"
-    assert listed.reason.startswith("this worker has no function")
+    assert listed.reason.startswith("no function called")
 
 
 async def fail(run):

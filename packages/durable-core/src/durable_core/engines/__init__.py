@@ -6,6 +6,7 @@ Their names may change in any release. Each name is imported when it is first us
 | module | job |
 | --- | --- |
 | `claim` | how long a pass may still act, and how it repeats a request to the store |
+| `postponing` | leaves a workflow that a worker cannot run to other workers |
 | `steps` | checks a step, retries it, and stores its result |
 | `failures` | describes, marks and logs a failure |
 | `records` | the stored forms of attempts, failures, signals and outcomes |

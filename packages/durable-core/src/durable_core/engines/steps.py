@@ -12,7 +12,6 @@ lazy from durable_core._backoff import (
     report_if_stuck,
     requested_delay,
     time_limit_of,
-    while_function_is_missing,
     while_store_is_away,
 )
 lazy from durable_core._engine.scope import refuse_in_small_engine
@@ -80,6 +79,5 @@ __all__ = [
     "returning_declared",
     "store_details",
     "time_limit_of",
-    "while_function_is_missing",
     "while_store_is_away",
 ]

@@ -18,6 +18,11 @@ FORCED = f"{keys.ENDED}durable:revive/force/"
 """Followed by an id: an operator lets the workflow go on without the records before this one."""
 BACKOFF = "life:backoff:"
 """Followed by a number: a worker of flow has noted when a failed workflow is retried."""
+POSTPONED = "no function called"
+"""Begins the reason that a worker stores if it lacks the function of a workflow.
+
+Do not reword it: a catalog keeps nothing else about a postponement, and released workers read it.
+"""
 
 
 class History(Protocol):

@@ -54,7 +54,7 @@ def test_its_name_has_no_version_if_the_package_is_not_installed(monkeypatch):
 
 
 async def test_it_remembers_a_limited_number_of_workflows_without_a_function(monkeypatch):
-    monkeypatch.setattr("durable_flow.runtime.worker._loop.routing._MAX_POSTPONED", 2)
+    monkeypatch.setattr("durable_core.engines.postponing._MAX_POSTPONED", 2)
     store = MemoryDurable(clock=ManualClock())
     for name in "abc":
         await start(store, f"{name}/1")

@@ -6,14 +6,9 @@ failed step apart.
 
 import re
 
+from durable_core.engines.records import POSTPONED as POSTPONED
 from durable_flow.runtime.history._quoted import QUOTED
 from durable_flow.runtime.history.reasons import JOB_STEP
-
-POSTPONED = "no function called"
-"""Begins the reason that a worker stores if it lacks the function of a workflow.
-
-Do not reword it: a catalog keeps nothing else about a postponement, and released workers read it.
-"""
 
 _POSTPONED_FIRST = re.compile(rf"{POSTPONED} (?:{QUOTED}) of version 1 in ")
 _STEP_LINE = r"^in step '{step}'\n?\Z"

@@ -12,6 +12,7 @@ from durable_core import Retry
 from durable_core.backend.settings import check_expanded, check_switch, whole_number
 from durable_core.backend.urls import StoreUrl
 from durable_core.contract import Durable
+from durable_core.engines.postponing import Postponement
 from durable_core.engines.steps import as_policy, refuse_time_limit
 from durable_core.errors import Misconfigured
 from durable_core.history.sealing import Sealer
@@ -26,7 +27,7 @@ from durable_flow.runtime.run.caching import WorkflowCache
 from durable_flow.runtime.worker._features import load_registrations
 from durable_flow.runtime.worker._loop.loop import Loop, Stage, TakesTurns
 from durable_flow.runtime.worker._loop.queues import ServedQueue, on_view, queue_names, views_of
-from durable_flow.runtime.worker._loop.routing import Postponement, Router, Unrouted, by_name
+from durable_flow.runtime.worker._loop.routing import Router, Unrouted, by_name
 from durable_flow.runtime.worker._loop.startup import default_worker_name
 from durable_flow.runtime.worker._settings import FunctionsOrJobs, WorkflowFunctions
 from durable_flow.runtime.worker._shutdown.drain import Grace

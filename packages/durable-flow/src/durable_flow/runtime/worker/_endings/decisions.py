@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 from typing import assert_never, cast
 
 from durable_core.contract import Delivery, Durable, Turn, Value, Wait
+from durable_core.engines.postponing import leave_to_others
 from durable_core.engines.records import observable, seal_failure
 from durable_core.engines.steps import SOON, AgainWithCopy
 from durable_core.engines.stores import thresholds
@@ -114,21 +115,12 @@ async def send_decision(store: Durable, turn: Turn, decision: Decision) -> None:
             reason = seal_failure(sealer, decision.reason, decision.error)
             trace = sealer.seal(decision.trace)
             await store.fail(turn, reason, decision.again_in, trace=trace, attempt=decision.attempt)
+        case HandBack(is_shown=True):
+            await leave_to_others(store, turn, decision.reason, decision.again_in)
         case HandBack():
-            await _requeue(store, turn, decision)
+            await store.hand_back(turn, decision.again_in)
         case _:
             assert_never(decision)
-
-
-async def _requeue(store: Durable, turn: Turn, decision: HandBack) -> None:
-    delivery = turn.delivery
-    # Only `fail` stores a reason for operators. But it would replace the more useful reason of an
-    # earlier failure, and reset the count of lease expiries.
-    has_nothing_to_lose = delivery.attempt == 1 and not delivery.lapses
-    if decision.is_shown and has_nothing_to_lose:
-        await store.fail(turn, decision.reason, decision.again_in, attempt=delivery.attempt)
-    else:
-        await store.hand_back(turn, decision.again_in)
 
 
 def is_bad_call(error: BaseException) -> bool:

@@ -1,15 +1,5 @@
 """Finds the function for a workflow id, and postpones the workflows that cannot run here.
 
-[RUN-WORK-UNKNOWN] A workflow whose name has no function is left to other workers, and never fails
-    permanently. The catalog shows the workflow as retrying, with the reason; the reason of an
-    earlier failure stays. The workflow is redelivered after a moment, later after a minute, and as
-    soon as a new worker with the function has capacity. A workflow whose last worker died is only
-    requeued, and only the log says why: so the count of crashes is kept.
-
-Reason for RUN-WORK-UNKNOWN: During a deploy, old workers leave unknown workflows to new ones. A
-misspelled name looks the same, so the worker stores the reason for operators to see. After a crash
-the worker stores no reason, because that would reset the crash count.
-
 [RUN-WORK-VERSION] A run whose version the worker lacks is left to other workers as in
     RUN-WORK-UNKNOWN, also if it is cancelled. The stored reason names the version, and no record is
     written. So is a new run whose input no version can read, if the worker has a version above 1.
@@ -34,13 +24,11 @@ name instead would silently strand the workflows of a function that serves sever
     program without a traceback. The options are those of `open`.
 """
 
-from collections import OrderedDict
 from collections.abc import Collection, Mapping
-from datetime import timedelta
-from typing import NamedTuple, cast
+from typing import cast, override
 
 from durable_core.contract import Listed, Starter, Turn, offers
-from durable_core.engines.steps import while_function_is_missing
+from durable_core.engines.postponing import Postponements
 from durable_core.errors import Misconfigured, shortened
 from durable_core.keys import CANCEL, CANCELLED, ENDED, GROUP, INBOX, INPUT, is_reserved
 from durable_flow.runtime._functions.step_contexts import start_checks
@@ -60,61 +48,26 @@ from durable_flow.runtime.worker._settings import (
     may_log_messages,
 )
 
-# How many postponed workflows a worker remembers. That is more than it can requeue in a minute.
-_MAX_POSTPONED = 200_000
-# A postponed workflow that is this many seconds overdue must have been taken by another worker, and
-# is forgotten.
-_TAKEN_AFTER = 120.0
 # The most names for which `warn_if_misrouted` warns: one function may serve any number on purpose.
 _MAX_MISROUTED = 10
 
 
-class Postponement(NamedTuple):
-    """Since when a workflow has been postponed, and until when, by the worker's monotonic clock."""
-
-    since: float
-    until: float
-
-
-class Unrouted:
-    """The names and workflows that a worker could not run. It lasts across calls of `run`."""
+class Unrouted(Postponements):
+    """What a worker could not run, and has warned of. It lasts across calls of `run`."""
 
     def __init__(self) -> None:
-        self.names: set[str] = set()
+        super().__init__()
         # Pairs of a workflow name and a description of the version that is missing.
         self.versions: set[tuple[str, str]] = set()
         self.misrouted: set[str] = set()  # names that the worker's one bare function has run
         self.has_met_mark: bool = False
         # For each workflow, the record key of which `warn_if_wakeup_is_astray` has last warned.
         self.astray: dict[str, str] = {}
-        # Ordered by their last postponement. A plain dict is slow to find its first key after
-        # deletions.
-        self.workflows: dict[str, Postponement] = OrderedDict()
 
-    def postpone(self, workflow: str, now: float) -> timedelta:
-        """Notes that a workflow is left to other workers, and returns for how long."""
-        last = self.workflows.pop(workflow, None)
-        self._make_room(now)
-        # If the workflow is back early, somebody woke it: perhaps a worker that can run it, but
-        # this worker took it first. Reset the backoff, so that the other worker soon gets another
-        # chance.
-        since = now if last is None or now < last.until else last.since
-        delay = while_function_is_missing(now - since)
-        self.workflows[workflow] = Postponement(since, now + delay.total_seconds())
-        return delay
-
-    def _make_room(self, now: float) -> None:
-        """Forgets the workflows that have not come back, or all if there are too many."""
-        while self.workflows:
-            oldest = next(iter(self.workflows))
-            if now < self.workflows[oldest].until + _TAKEN_AFTER:
-                break
-            del self.workflows[oldest]
-            self.astray.pop(oldest, None)
-        if max(len(self.workflows), len(self.names)) >= _MAX_POSTPONED:
-            self.workflows.clear()
-            self.names.clear()
-            self.astray.clear()
+    @override
+    def _forget(self, workflow: str) -> None:
+        super()._forget(workflow)
+        self.astray.pop(workflow, None)
 
 
 class Router[E]:
@@ -222,20 +175,8 @@ class Router[E]:
 
     def postpone(self, workflow: str) -> HandBack:
         """Leaves a workflow to other workers: a newer or older worker may have the function."""
-        unrouted = self._unrouted
-        name = _name_of(workflow)
-        known = ", ".join(sorted(filter(None, self._by_name))) or "none"
-        delay = unrouted.postpone(workflow, self._settings.monotonic())
-        if name not in unrouted.names:
-            unrouted.names.add(name)
-            log.warning(
-                "%s: this worker has no function called %r, and leaves the workflow to others; it "
-                "has: %s",
-                workflow,
-                name,
-                known,
-            )
-        reason = f"{POSTPONED} {name!r} in the worker {self._settings.name}, which has: {known}"
+        delay = self._unrouted.postpone(workflow, self._settings.monotonic())
+        reason = self._unrouted.report_unknown(workflow, self._settings.name, self._by_name)
         return HandBack(reason, delay, is_shown=True)
 
     def postpone_version(self, workflow: str, missing: VersionMissing) -> HandBack:
