@@ -196,12 +196,10 @@ print(client.schedules())
 PRINT_POSTPONED = """
 import sys, types
 
-OFFER_NAMES = "durable_flow.entities", "durable_flow.jobs", "durable_flow.runtime"
-
 def print_postponed():
     print("looked")
     for name, module in sys.modules.copy().items():
-        if name.startswith("durable_flow.") and name not in OFFER_NAMES:
+        if name.startswith("durable_flow.") and name != "durable_flow.runtime":
             for attribute, value in vars(module).items():
                 if type(value) is types.LazyImportType:
                     print(f"{name}.{attribute}")

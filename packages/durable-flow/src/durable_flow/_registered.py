@@ -28,6 +28,3 @@ DELAYS_RETRY = ("durable_flow.schedule._client:has_schedule",)
 
 AFTER_DELETE = {SCHEDULE: "durable_flow.schedule._client:delete_memo"}
 """Maps an id prefix to the function that deletes what a feature keeps for it under another id."""
-
-LAZY_PACKAGES = "durable_flow.entities", "durable_flow.jobs"
-"""The features of which a worker loads only its own part, and not the public API."""

@@ -7,6 +7,9 @@ import those lazily. Two rules keep that invisible to a test that patches a publ
   moment of the first use, and the importer would keep that.
 - A package imports its public functions eagerly. `mock.patch` does not see that a lazy name stands
   for an async function.
+
+An application can make any import eager with a filter, or every import lazy. So `lazy` must not
+hide a cycle, and a sender must not depend on the side effect of an import whose name it never uses.
 """
 
 import sys
@@ -15,7 +18,6 @@ from contextlib import suppress
 from functools import lru_cache
 
 from durable_core.engines.failures import LIBRARY_PACKAGES
-from durable_flow._registered import LAZY_PACKAGES
 
 
 def resolved(found: object) -> object:
@@ -62,5 +64,4 @@ def _finish_imports_among(_count: int) -> None:
 
 def _own_modules() -> set[str]:
     loaded = {name for name in sys.modules.copy() if name.startswith("durable_flow.")}
-    # These packages only re-export names lazily, so they are left as they are.
-    return loaded - {"durable_flow.runtime", *LAZY_PACKAGES}
+    return loaded - {"durable_flow.runtime"}  # which only re-exports names
