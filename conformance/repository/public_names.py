@@ -168,7 +168,7 @@ class Source:
             for file in sorted(folder.rglob("*.py")):
                 path = ".".join(file.relative_to(folder).with_suffix("").parts)
                 module = path.removesuffix(".__init__")
-                if "._" not in module and not f"{module}.".startswith(_FOR_FLOW):
+                if "._" not in f".{module}" and not f"{module}.".startswith(_FOR_FLOW):
                     yield module, file
 
     def _names_in(self, module: str, file: Path) -> list[str]:

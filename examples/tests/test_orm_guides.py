@@ -301,11 +301,10 @@ def test_the_chapter_on_production_works_as_it_stands(project_for, postgres_data
 AUTOGENERATE = """# autogenerate.py
 from alembic.autogenerate import compare_metadata
 from alembic.migration import MigrationContext
-from durable_flow.sqlalchemy import include_name
 from shop import Base, engine
 
 with engine.connect() as connection:
-    context = MigrationContext.configure(connection, opts={"include_name": include_name})
+    context = MigrationContext.configure(connection)
     assert compare_metadata(context, Base.metadata) == []
 """
 

@@ -1,7 +1,7 @@
 """The tables that say which worker has a workflow cached. They hold only hints.
 
-Alembic's autogenerate drops them, unless its filter names them. The schema command restores them,
-since nothing is lost with their rows.
+A migration of the application may have dropped them. The schema command restores them, since
+nothing is lost with their rows.
 """
 
 import re
@@ -31,7 +31,7 @@ def remedy(schema: str) -> str:
     return (
         f"{' and '.join(NAMES)} hold only hints. To restore them, run as their owner "
         f"`python -m durable_postgres schema {shlex.quote(schema)} | psql -v ON_ERROR_STOP=1 -d "
-        "DATABASE`. If Alembic has dropped them, filter out the store's tables there"
+        "DATABASE`. If Alembic has dropped them, upgrade it to 1.18 or later"
     )
 
 
