@@ -1,4 +1,4 @@
-"""A JSON API without authentication, and the console for staff."""
+"""A JSON API without authentication, and the console for superusers."""
 
 from django.contrib import admin
 from django.db import transaction

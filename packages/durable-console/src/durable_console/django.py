@@ -9,7 +9,13 @@ from asgiref.sync import async_to_sync
 from django.conf import settings
 from django.core.exceptions import PermissionDenied
 from django.db import connections, transaction
-from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
+from django.http import (
+    Http404,
+    HttpRequest,
+    HttpResponse,
+    HttpResponseForbidden,
+    HttpResponseRedirect,
+)
 from django.urls import NoReverseMatch, URLPattern, re_path, reverse
 from django.utils.encoding import escape_uri_path
 from django.views.decorators.csrf import csrf_exempt
@@ -29,6 +35,11 @@ from durable_flow.django import client
 
 __all__ = ["console_urls"]
 
+_ONLY_SUPERUSERS = (
+    "The console admits only superusers. To admit staff, give console_urls() a permission= such as "
+    "'shop.view_order', or a function as admit=."
+)
+
 
 def console_urls(
     *,
@@ -38,16 +49,20 @@ def console_urls(
     write_permission: str | None = None,
     admit: Callable[[HttpRequest], bool | Awaitable[bool]] | None = None,
 ) -> list[URLPattern]:
-    """Returns the URL patterns of the web console, by default for active staff users only.
+    """Returns the URL patterns of the web console, by default for superusers only.
+
+    The console shows the inputs and results of all workflows. So, as in Django's admin, staff see
+    nothing without a permission.
 
     Args:
         name: The store's display name.
-        may_write: Whether staff may answer, retry, fork, cancel and delete workflows. The audit
-            log names the user.
-        permission: What staff need to open the console at all, as "app_label.codename".
-        write_permission: What they also need for `may_write`. Without it they can only read.
+        may_write: Whether those who are admitted may answer, retry, fork, cancel and delete
+            workflows. The audit log names the user.
+        permission: Admits the active staff users who have it, as "app_label.codename".
+        write_permission: What a user also needs for `may_write`. Without it they can only read. If
+            you give neither `permission` nor `admit`, it also admits the staff users who have it.
         admit: A function that gets each request, and returns `True` to let it in. **It replaces the
-            check for an active staff user,** but not the permissions. Any other result, or an
+            check for a superuser or staff user,** but not the permissions. Any other result, or an
             exception, refuses the request. An anonymous visitor is then sent to `LOGIN_URL`.
 
     Returns:
@@ -83,10 +98,13 @@ def console_urls(
 
     @csrf_exempt  # the console refuses forms from other sites itself
     def view(request: HttpRequest, page: str) -> HttpResponse:
-        is_admitted = _is_staff(request) if admit is None else _ask(admit, request)
+        if admit is None:
+            refusal = _check_staff(request, permission or write_permission)
+        else:
+            refusal = _check_visitor(request, admit, permission)
+        if refusal is not None:
+            return refusal
         user = getattr(request, "user", None)  # with `admit`, a project may have no users
-        if not (is_admitted and _has_permission(user, permission)):
-            return _refuse(request, _login_url() if admit is None else str(settings.LOGIN_URL))
         writes = may_write and _has_permission(user, write_permission)
         scope = _scope_of(request, page)
         body = request.body
@@ -95,6 +113,29 @@ def console_urls(
     for alias in connections:  # on SQLite, the request's transaction would lock the store out
         transaction.non_atomic_requests(using=alias)(view)
     return [re_path(r"^(?P<page>[^/]*)\Z", view, name="durable-console")]
+
+
+def _check_staff(request: HttpRequest, permission: str | None) -> HttpResponse | None:
+    """Returns the refusal of anyone but staff with the permission, or without one a superuser."""
+    if not _is_staff(request):
+        return _refuse(request, _login_url())
+    if permission is None:
+        is_admitted = bool(getattr(request.user, "is_superuser", False))
+        why = _ONLY_SUPERUSERS
+    else:
+        is_admitted = _has_permission(request.user, permission)
+        why = f"The console admits only staff with the permission {permission!r}."
+    # Django's own page for `PermissionDenied` would not show the reason.
+    return None if is_admitted else HttpResponseForbidden(why, content_type="text/plain")
+
+
+def _check_visitor(
+    request: HttpRequest, admit: Callable[[HttpRequest], object], permission: str | None
+) -> HttpResponse | None:
+    """Returns the refusal of a visitor whom `admit` rejects, or who lacks the permission."""
+    if _ask(admit, request) and _has_permission(getattr(request, "user", None), permission):
+        return None
+    return _refuse(request, str(settings.LOGIN_URL))
 
 
 def _is_staff(request: HttpRequest) -> bool:

@@ -49,7 +49,7 @@ def main(database):
     urlpatterns.append(path("admin/", admin.site.urls))
     urlpatterns.append(path("durable/", include(console_urls(name="the shop", may_write=True))))
     call_command("migrate", verbosity=0)
-    User.objects.create_user("ada", password="ada", is_staff=True)
+    User.objects.create_superuser("ada", password="ada")
     client.start("order/1", None)
     with make_server("127.0.0.1", 0, application, ThreadedServer) as server:
         print(f"http://127.0.0.1:{server.server_port}", flush=True)

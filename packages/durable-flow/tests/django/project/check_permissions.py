@@ -27,11 +27,37 @@ async def is_operator_later(request):
 
 urlpatterns = [
     path("durable/", include(guarded)),
+    path("default/", include(console_urls(may_write=True))),
+    path("writers/", include(console_urls(may_write=True, write_permission="auth.change_group"))),
     path("plain/", include(console_urls(admit=is_operator))),
     path("async/", include(console_urls(admit=is_operator_later))),
     path("truthy/", include(console_urls(admit=lambda request: request.user))),
     path("both/", include(console_urls(admit=is_operator, permission="auth.view_group"))),
 ]
+
+
+def test_by_default_only_a_superuser_is_admitted(django_user_model, admin_client):
+    client.start("book/1", "a secret")
+    user = django_user_model.objects.create_user("ada", is_staff=True)
+    user.user_permissions.set(Permission.objects.filter(codename="view_group"))
+    staff = Client()
+    staff.force_login(user)
+    refused = staff.get("/default/workflow", {"id": "book/1"})
+    assert refused.status_code == 403
+    assert "give console_urls() a permission=" in refused.text
+    assert delete_book(staff, "default").status_code == 403
+    assert "a secret" in admin_client.get("/default/workflow", {"id": "book/1"}).text
+
+
+def test_a_write_permission_alone_admits_only_those_who_have_it(django_user_model):
+    user = django_user_model.objects.create_user("ada", is_staff=True)
+    staff = Client()
+    staff.force_login(user)
+    refused = staff.get("/writers/list")
+    assert refused.status_code == 403
+    assert "'auth.change_group'" in refused.text
+    user.user_permissions.set(Permission.objects.filter(codename="change_group"))
+    assert staff.get("/writers/list").status_code == 200
 
 
 def test_staff_need_the_permissions(django_user_model):
