@@ -56,7 +56,6 @@ async def test_only_its_owner_sees_an_order_and_that_it_has_timed_out(tmp_path, 
         await Worker(store).settle(order)
         clock.advance(timedelta(days=4))
     assert len(await order.runs(store, prefix="acme")) == 2
-    assert (await order.describe(store, "order/acme/1")).key == "acme/1"
 
     browser = httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://shop")
     async with browser:

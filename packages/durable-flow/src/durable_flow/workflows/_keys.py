@@ -1,6 +1,5 @@
 """The name of a workflow function, the keys of its runs, and the ids that they make."""
 
-from collections.abc import Callable
 from enum import Enum
 from typing import (
     cast,
@@ -10,9 +9,7 @@ from uuid import UUID
 from durable_core import keys
 from durable_core.codec import as_name
 from durable_core.errors import Misconfigured, shortened
-from durable_flow.runtime import client
 from durable_flow.runtime.events import log
-lazy from durable_flow._timeline.status import read_status
 
 Key = int | str | UUID
 """The value that identifies one workflow of a function, such as the primary key of an order."""
@@ -48,16 +45,21 @@ def id_of(name: str, key: Key) -> str:
     return workflow
 
 
-async def find_id(store: client.Store, name: str, key: Key, to_id: Callable[[Key], str]) -> str:
-    """Returns the id for a key or an id. Text that may be either is a key if a run has that key."""
-    if not isinstance(key, str) or not key.startswith(f"{name}/"):
-        return to_id(key)
-    as_id = to_id(key.partition("/")[2])
-    try:
-        as_key = to_id(key)
-    except ValueError:  # too long for a key
-        return as_id
-    return as_id if await read_status(store, as_key) is None else as_key
+def _looks_like_id(name: str, key: Key) -> bool:
+    return isinstance(key, str) and key.startswith(f"{name}/")
+
+
+def refuse_id(name: str, method: str, key: Key) -> None:
+    """Raises `ValueError` if the key of an unknown run looks like an id.
+
+    The run with that id is not read, because a key may come from a user: the tenant "order" makes
+    the key "order/acme/1" from the number "acme/1". Nor does the error show whether it exists.
+    """
+    if _looks_like_id(name, key):
+        raise ValueError(
+            f"workflow {name!r} has no run with the key {shortened(key)}: {method}() takes a key "
+            f"and not an id, so leave out {name + '/'!r}"
+        )
 
 
 class IdWarning:
@@ -69,8 +71,7 @@ class IdWarning:
 
     def is_due(self, key: Key) -> bool:
         """Returns whether the key looks like an id, and the warning has not been logged yet."""
-        looks_like_id = isinstance(key, str) and key.startswith(f"{self._name}/")
-        return looks_like_id and not self._has_warned
+        return _looks_like_id(self._name, key) and not self._has_warned
 
     def log(self, method: str, key: Key) -> None:
         """Warns once if the key of an unknown run looks like an id, which a valid key may do."""

@@ -44,7 +44,7 @@ def test_the_client_shows_runs():
             transaction.set_rollback(True)
         (run,) = client.runs(book, tags={"customer": 42})
         worker.settle()
-        assert client.describe(book, run.id).input == "a"
+        assert client.describe(book, run.key).input == "a"
         assert client.calls(book, 1)[-1].name == "approved"
 
 

@@ -292,4 +292,4 @@ def test_the_client_shows_committed_runs_also_inside_a_transaction():
         assert client.calls(book, 1) == []
     page = client.runs(book, tags={"customer": 42}, status="open", values=True)
     assert [run.input for run in page] == ["b", "a"]
-    assert client.describe(book, "book/2") == page[0]
+    assert client.describe(book, 2) == page[0]
