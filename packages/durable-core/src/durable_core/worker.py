@@ -24,7 +24,6 @@ from durable_core.contract import Durable, Turn
 from durable_core.engines.claim import BUDGET, Claim
 from durable_core.engines.postponing import Postponements, wake_postponed
 from durable_core.errors import Misconfigured, SchemaMismatch
-from durable_core.history.sealing import Sealer
 
 __all__ = ["Worker", "serve"]
 
@@ -120,7 +119,7 @@ class Worker[E]:
             if errors:
                 # Raised outside the `except` block, so that the group does not become its context.
                 raise errors[0]
-            await self._wait_for_turns(self._grace)
+            await self._wait_at_shutdown(self._grace)
 
     async def settle(self, functions: _Functions[E], /) -> None:
         """For tests: runs workflows until none is ready to run.
@@ -129,13 +128,14 @@ class Worker[E]:
         """
         named = _by_name(functions)
         async with self._requeuing():
-            state = self._new_state(named)
+            state = self._new_state(named, settling=True)
             while await self._begin_turns(state, named, wait=timedelta(0)):
                 await self._wait_for_turns()
 
-    def _new_state(self, named: _Named[E]) -> WorkerState[E]:
-        sealer = Sealer.of(self._store)
-        return WorkerState(self._store, self._name, named, self._retry, sealer, self._postponements)
+    def _new_state(self, named: _Named[E], *, settling: bool = False) -> WorkerState[E]:
+        return WorkerState(
+            self._store, self._name, named, self._retry, self._postponements, settling=settling
+        )
 
     async def _take_turns(self, named: _Named[E]) -> None:
         state = self._new_state(named)
@@ -153,6 +153,7 @@ class Worker[E]:
             except Exception as error:
                 if isinstance(error, (Misconfigured, SchemaMismatch)) or needs_restart(error):
                     raise
+                state.note_outage()
                 failures += 1
                 if failures == 1:
                     log.warning("the store is unavailable (%s): retrying", type(error).__name__)
@@ -183,6 +184,12 @@ class Worker[E]:
         if self._turns:
             await asyncio.wait(self._turns, timeout=None if most is None else most.total_seconds())
 
+    async def _wait_at_shutdown(self, most: timedelta | None = None) -> None:
+        async with asyncio.TaskGroup() as group:
+            for active in list(self._turns.values()):
+                group.create_task(active.excuse())
+            await self._wait_for_turns(most)
+
     @asynccontextmanager
     async def _requeuing(self) -> AsyncGenerator[None]:
         """At the end of the block, stops the running passes, and requeues their workflows."""
@@ -192,7 +199,7 @@ class Worker[E]:
             for active in self._turns.values():
                 active.stop()
             # No timeout is needed: the budget and the store's own timeouts bound each turn.
-            await self._wait_for_turns()
+            await self._wait_at_shutdown()
 
 
 @asynccontextmanager

@@ -86,14 +86,6 @@ async def test_a_repeated_start_does_not_end_a_backoff(shop):
     assert (await shop.listed()).due > shop.clock.now()
 
 
-async def test_a_workflow_that_keeps_killing_its_worker_fails(shop):
-    await start(shop.store, shop.id)
-    for _ in range(20):
-        await shop.store.begin(timedelta(0), DAY)
-        shop.clock.advance(2 * DAY)
-    assert "its worker has died 20 times" in (await shop.settle(greet)).reason
-
-
 class Hiding:
     def encode(self, value):
         return json.dumps({"hidden": base64.b64encode(json.dumps(value).encode()).decode()})

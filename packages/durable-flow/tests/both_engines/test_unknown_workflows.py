@@ -8,8 +8,6 @@ import pytest
 
 import durable_core as core
 import durable_flow.runtime as flow
-from durable_conformance.clock import ManualClock
-from durable_conformance.memory import MemoryDurable
 from durable_core import Finished
 
 SECOND = timedelta(seconds=1)
@@ -17,21 +15,9 @@ DAY = timedelta(days=1)
 ENGINES = {"core": core, "flow": flow}
 
 
-@pytest.fixture(params=ENGINES)
-def engine(request):
-    return ENGINES[request.param]
-
-
-@pytest.fixture
-def clock():
-    return ManualClock()
-
-
-@pytest.fixture
-async def store(clock):
-    store = MemoryDurable(clock=clock)
+@pytest.fixture(autouse=True)
+async def started(store):
     await core.start(store, "upload/1")
-    return store
 
 
 async def upload(run):

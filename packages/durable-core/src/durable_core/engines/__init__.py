@@ -6,6 +6,7 @@ Their names may change in any release. Each name is imported when it is first us
 | module | job |
 | --- | --- |
 | `claim` | how long a pass may still act, and how it repeats a request to the store |
+| `crash_loops`, `suspects` | finds the workflow that kills its process, and spares its neighbours |
 | `postponing` | leaves a workflow that a worker cannot run to other workers |
 | `steps` | checks a step, retries it, and stores its result |
 | `failures` | describes, marks and logs a failure |

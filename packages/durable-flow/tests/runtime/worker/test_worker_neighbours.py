@@ -9,12 +9,11 @@ import pytest
 from workbench import Workbench
 
 from durable_conformance.clock import ManualClock
-from durable_conformance.memory import MemoryDurable
 from durable_core.contract import Pass
+from durable_core.engines.suspects import Suspects
 from durable_flow.runtime import result, start
 from durable_flow.runtime.events import PutBack
 from durable_flow.runtime.worker import Worker
-from durable_flow.runtime.worker._failures.suspects import Suspects
 
 ZERO = timedelta(0)
 MINUTE = timedelta(minutes=1)
@@ -124,7 +123,7 @@ async def test_work_neighbours_run_alone_if_another_crash_would_fail_them():
 def minutes_until_it_begins(running: int, waiting: int, backoffs=None) -> int | None:
     """Returns for how many leases a suspect that keeps running holds back another, by crashes."""
     clock = ManualClock()
-    suspects = Suspects(Worker(MemoryDurable(clock=clock)))
+    suspects = Suspects(MINUTE, clock.monotonic, crashes=4)
     suspects.note("long", running)
     assert suspects.try_to_begin(Pass("long", 1, clock.now()))
     for minute in range(100):
@@ -161,7 +160,7 @@ def test_work_survived_job_that_runs_out_of_memory_late_fails_alone():
     crashes, failed = {f"video/{number}": 0 for number in range(8)}, []
     while crashes:
         clock = ManualClock()
-        suspects = Suspects(Worker(MemoryDurable(clock=clock)))
+        suspects = Suspects(MINUTE, clock.monotonic, crashes=4)
         running = {}
         while crashes and running.get("video/5", (None, 0))[1] < 10:
             for workflow in sorted(crashes.keys() - running.keys()):

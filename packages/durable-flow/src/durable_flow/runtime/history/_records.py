@@ -7,8 +7,12 @@ from collections.abc import Callable, Iterable
 from itertools import takewhile
 
 from durable_core import keys
-from durable_core.contract import Value
-from durable_core.engines.records import BACKOFF, History, count_numbered
+from durable_core.engines.records import NO_PROGRESS, History, count_numbered, last_marker
+from durable_core.engines.records import CrashCount as CrashCount
+from durable_core.engines.records import began_key as began_key
+from durable_core.engines.records import crash_count as crash_count
+from durable_core.engines.records import requeue_record as requeue_record
+from durable_core.engines.records import unnoted_losses as unnoted_losses
 
 RUNNING_STEP = "running"
 """The `type` of a `Wait` that stands for a running step. `due` is when the step began."""
@@ -19,9 +23,6 @@ MOST_WAITS = 20
 """How many waits a workflow's status has to list. Beyond that, only waits for values must be."""
 
 LIBRARY = "life:library:"  # prefix of the note hook's markers, which the engine never reads
-
-# Records that arrive from outside, or only note an order or a time: they show no progress.
-_NO_PROGRESS = (keys.INBOX, keys.CANCEL, keys.ENDED, keys.ORDER, BACKOFF)
 
 # Keys of signals that the engine reads, not the workflow: see `waiters`, `_calls` and `_context`.
 CANCEL_MARK = "durable:cancel"
@@ -72,48 +73,9 @@ def checkpoint_count(records: History, step: str) -> int:
 # The `began:` markers of passes. A marker is valid only until a pass records something else.
 
 
-class CrashCount(Value):
-    """The note that a pass writes before running a workflow whose lease keeps expiring."""
-
-    lapses: int
-    """The delivery's count of lease expiries at that time."""
-    crashes: int
-    """How many passes in a row had ended with their process."""
-
-    def as_record(self) -> dict[str, object]:
-        """Returns the value to record under `began_key`."""
-        return {"lapses": self.lapses, "crashes": self.crashes}
-
-
-def began_key(token: int) -> str:
-    """Returns the key of the marker at the start of a pass. `None` there voids earlier markers."""
-    return f"{keys.BEGAN}{token}"
-
-
-def crash_count(records: History) -> CrashCount | None:
-    """Returns the last crash count, or `None` if the workflow has made progress since."""
-    match _last_marker(records):
-        case {"lapses": int(lapses), "crashes": int(crashes)}:
-            return CrashCount(lapses, crashes)
-        case _:
-            return None
-
-
 def requeue_key(token: int) -> str:
     """Returns the key that marks a pass which is requeued with its count of lease expiries."""
     return f"{keys.BEGAN}{token}, requeued"
-
-
-def requeue_record(lapses: int) -> dict[str, object]:
-    """Returns the value to record under `requeue_key`."""
-    return {"requeued": lapses}
-
-
-def loss_record(records: History, lapses: int) -> dict[str, object]:
-    """Returns the marker for a lost worker. It copies the last crash count to keep it valid."""
-    last = crash_count(records)
-    count = {} if last is None else last.as_record()
-    return count | {"lost": lapses}
 
 
 def is_pass_marker(key: str) -> bool:
@@ -143,23 +105,6 @@ def noted_losses(records: History) -> dict[str, int]:
     return losses
 
 
-def unnoted_losses(records: History, lapses: int) -> int:
-    """Returns how many of a delivery's lease expiries no marker counts yet. Each is a lost worker.
-
-    The store's count, `lapses`, starts over whenever a worker acknowledges the workflow, unless it
-    requeues it.
-    """
-    for key in reversed([key for key in records if key.startswith(keys.BEGAN)]):
-        match records[key]:
-            case {"requeued": int(noted)}:
-                return lapses - noted if noted <= lapses else lapses
-            case {"lost": int(noted)} | {"lapses": int(noted)}:
-                return lapses - noted if noted < lapses else lapses
-            case _:
-                pass
-    return lapses
-
-
 def failure_report_key(token: int) -> str:
     """Returns the key of the marker that a child writes before reporting a failure."""
     return f"{keys.BEGAN}{token}, ended"
@@ -181,7 +126,7 @@ def last_failure_id(recorded: Iterable[str]) -> str:
         if is_failure_report(key):
             first_report = key if has_run else first_report
             has_run = False
-        elif not key.startswith(_NO_PROGRESS):
+        elif not key.startswith(NO_PROGRESS):
             has_run = True
     return first_report
 
@@ -193,7 +138,7 @@ def failure_report_record(reason: str, trace: str = "") -> dict[str, object]:
 
 def reported_failure(records: History) -> str | None:
     """Returns the failure that a child reported to the parent, or `None` after a later run."""
-    match _last_marker(records):
+    match last_marker(records):
         case {"told": str(reason)}:
             return reason
         case _:
@@ -202,18 +147,8 @@ def reported_failure(records: History) -> str | None:
 
 def reported_trace(records: History) -> str:
     """Returns the traceback of `reported_failure`, or an empty text."""
-    match _last_marker(records):
+    match last_marker(records):
         case {"trace": str(trace)}:
             return trace
         case _:
             return ""
-
-
-def _last_marker(records: History) -> object:
-    """Returns the last `began:` record, or `None` if a pass has recorded something else since."""
-    for key in reversed(list(records)):
-        if key.startswith(keys.BEGAN):
-            return records[key]
-        if not key.startswith(_NO_PROGRESS):
-            break
-    return None

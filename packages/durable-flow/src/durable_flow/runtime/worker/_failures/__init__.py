@@ -7,7 +7,7 @@
 | `throttling` | slows down a failing workflow that keeps being woken |
 | `background` | retries the steps that fail in background tasks |
 | `held` | retries a held workflow until its code lets it continue |
-| `crash_loops`, `suspects` | workflows that kill their process, and their neighbours |
+| `crash_loops` | workflows that kill their process |
 | `failure_log`, `failure_line` | logs each failure once, with the context of its attempt |
 | `repeated_tracebacks` | keeps the traceback of a repeated failure from being printed |
 """

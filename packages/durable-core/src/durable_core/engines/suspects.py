@@ -11,12 +11,12 @@
 """
 
 import math
+from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import timedelta
 
+from durable_core._backoff import SOON
 from durable_core.contract import Pass
-from durable_core.engines.steps import SOON
-from durable_flow.runtime.worker._settings import WorkerSettings
 
 # Suspects run in this many groups. With more, a crash would repeat fewer healthy workflows, but
 # they would wait for longer.
@@ -37,15 +37,17 @@ class _Suspect:
 class Suspects:
     """Tracks the workflows that may have crashed a process, and which of them run here now."""
 
-    def __init__(self, settings: WorkerSettings) -> None:
-        self._settings = settings
-        self._patience = settings.lease.total_seconds() * _PATIENCE
+    def __init__(self, lease: timedelta, monotonic: Callable[[], float], crashes: int) -> None:
+        self._lease = lease
+        self._monotonic = monotonic
+        self._most_crashes = crashes
+        self._patience = lease.total_seconds() * _PATIENCE
         self._known: dict[str, _Suspect] = {}  # by workflow
         self._running: dict[Pass, _Suspect] = {}
 
     def note(self, workflow: str, crashes: int) -> None:
         """Notes that a suspect is due, and forgets suspects that have long not been due."""
-        now = self._settings.monotonic()
+        now = self._monotonic()
         self._known = {name: one for name, one in self._known.items() if self._is_recent(one, now)}
         known = self._known.get(workflow)
         first_seen = now if known is None or known.has_survived else known.first_seen
@@ -66,7 +68,7 @@ class Suspects:
         """Returns for how long to requeue a suspect that may not run yet."""
         suspect = self._known[workflow]
         waited = timedelta(seconds=suspect.last_seen - suspect.first_seen)
-        return max(SOON, min(waited * _BACKOFF, self._settings.lease / 3))
+        return max(SOON, min(waited * _BACKOFF, self._lease / 3))
 
     def release(self, holder: Pass) -> None:
         """Notes that the process has survived a pass."""
@@ -77,10 +79,10 @@ class Suspects:
         now = due.last_seen
         if self._is_last_chance(max(running.crashes, due.crashes)):
             return running.crashes > 0 or self._is_recent(running, now)
-        return now - running.last_seen < self._settings.lease.total_seconds() * _SURVIVED
+        return now - running.last_seen < self._lease.total_seconds() * _SURVIVED
 
     def _is_last_chance(self, crashes: int) -> bool:
-        return crashes + 1 >= self._settings.crashes
+        return crashes + 1 >= self._most_crashes
 
     def _is_recent(self, suspect: _Suspect, now: float) -> bool:
         return now - suspect.last_seen < self._patience
