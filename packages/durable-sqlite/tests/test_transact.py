@@ -183,7 +183,8 @@ def swallowed(statement: str) -> SqliteEffect:
         "ATTACH ':memory:' AS other",
         "DETACH main",
         "PRAGMA user_version = 3",
-        "PRAGMA synchronous",
+        "PRAGMA query_only = ON",
+        "PRAGMA writable_schema(ON)",
         "VACUUM",
         "DELETE FROM workflow_checkpoint",
         "UPDATE workflow_claim SET held = 0",
@@ -191,6 +192,9 @@ def swallowed(statement: str) -> SqliteEffect:
         "DROP TABLE workflow_counter",
         "ALTER TABLE workflow_schema RENAME TO gone",
         "CREATE TRIGGER t AFTER INSERT ON workflow_checkpoint BEGIN SELECT 1; END",
+        "CREATE TEMP TRIGGER t AFTER INSERT ON workflow_checkpoint BEGIN SELECT 1; END",
+        "CREATE TEMP TABLE Workflow_Tag (id)",
+        "DROP TRIGGER workflow_claim_deleted",
         "DROP INDEX workflow_queue_look",
         "INSERT INTO stock VALUES ('piano', 1)",
         "INSERT OR ROLLBACK INTO stock VALUES ('piano', 1)",
@@ -207,6 +211,28 @@ async def test_transact_own_whatever_it_executes_and_swallows(
     with pytest.raises(sqlite3.Error):
         await checkpointer.transact(holder, "k", swallowed(statement))
     await nothing_happened(checkpointer, holder)
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "UPDATE ticket SET workflow_priority = 2",
+        "CREATE INDEX workflow_priority_of_ticket ON ticket (workflow_priority)",
+        "ALTER TABLE ticket ADD COLUMN price CHECK (price > 0)",
+        "SELECT name FROM pragma_table_info('ticket')",
+        "PRAGMA INDEX_LIST(ticket)",
+        "PRAGMA user_version",
+    ],
+)
+async def test_a_step_may_change_and_inspect_its_own_tables(
+    checkpointer: SqliteCheckpointer, holder: Pass, statement: str
+) -> None:
+    def effect(cursor: EffectCursor) -> str:
+        cursor.execute("CREATE TABLE ticket AS SELECT 1 AS workflow_priority")
+        cursor.execute(statement).fetchall()
+        return "done"
+
+    assert await checkpointer.transact(holder, "k", effect) == "done"
 
 
 async def test_transact_own_after_the_store_has_committed_often(

@@ -19,10 +19,25 @@ def codes(names: str) -> frozenset[int]:
     return frozenset(getattr(sqlite3, f"SQLITE_{name}") for name in names.split())
 
 
-_DENIED = codes("TRANSACTION SAVEPOINT ATTACH DETACH PRAGMA")
-_READ_BY_MODULES = ("data_version", "page_size")  # PRAGMAs that FTS5 and R*Tree run for themselves
-_WRITES = codes(
-    "INSERT UPDATE DELETE DROP_TABLE DROP_INDEX ALTER_TABLE CREATE_TRIGGER CREATE_INDEX"
+_DENIED = codes("TRANSACTION SAVEPOINT ATTACH DETACH")
+# Which of the authorizer's two texts names the table. The other may name a column or an index. A
+# temporary table or view would hide the store's table of that name.
+_TABLE_IS_FIRST = codes("INSERT UPDATE DELETE DROP_TABLE CREATE_TEMP_TABLE CREATE_TEMP_VIEW")
+_TABLE_IS_SECOND = codes(
+    "ALTER_TABLE CREATE_INDEX DROP_INDEX CREATE_TRIGGER CREATE_TEMP_TRIGGER DROP_TRIGGER"
+)
+# The PRAGMAs whose argument says what to read. That of any other is a new setting.
+_INSPECTIONS = (
+    "foreign_key_check",
+    "foreign_key_list",
+    "index_info",
+    "index_list",
+    "index_xinfo",
+    "integrity_check",
+    "quick_check",  # which `ALTER TABLE … ADD COLUMN` runs for a new constraint
+    "table_info",
+    "table_list",
+    "table_xinfo",
 )
 _TABLES = (
     "asked",
@@ -53,7 +68,7 @@ class EffectCursor(sqlite3.Cursor):
     """A cursor in the transaction that will also hold the record. It is valid during the step.
 
     It is a `sqlite3.Cursor` that cannot end the transaction: statements that begin, commit, roll
-    back, savepoint, attach or detach, a PRAGMA, and writes to the store's own tables raise
+    back, savepoint, attach, detach, set a PRAGMA or write to the store's own tables raise
     `sqlite3.DatabaseError`; `connection` and `executescript` are refused. Once a statement has
     raised, the step fails with that error (`failed`) even if it catches it. [CKP-TRANSACT-OWN]
 
@@ -184,13 +199,20 @@ class Guard:
         _trigger: str | None,
     ) -> int:
         """Returns whether SQLite may prepare the statement."""
-        if action == sqlite3.SQLITE_PRAGMA and first in _READ_BY_MODULES and second is None:
-            return sqlite3.SQLITE_OK
-        if self.effect and (
-            action in _DENIED or (action in _WRITES and (first in _OURS or second in _OURS))
-        ):
+        if self.effect and _is_denied(action, first or "", second):
             return sqlite3.SQLITE_DENY
         return sqlite3.SQLITE_OK
+
+
+def _is_denied(action: int, first: str, second: str | None) -> bool:
+    """Returns whether a step may not do this. See "Authorizer Action Codes" in SQLite's manual."""
+    if action == sqlite3.SQLITE_PRAGMA:
+        return second is not None and first.lower() not in _INSPECTIONS
+    if action in _TABLE_IS_FIRST:
+        return first.lower() in _OURS
+    if action in _TABLE_IS_SECOND:
+        return second in _OURS
+    return action in _DENIED
 
 
 class GuardedConnection(sqlite3.Connection):
