@@ -203,6 +203,62 @@ async def test_an_error_before_the_first_write_leaves_nothing(
     assert await durable.checkpointer.transact(holder, "k", LuaEffect("return '1'")) == 1
 
 
+async def fail_after(durable: RedisDurable, call: str) -> None:
+    """Runs a command on a string, a sorted set or a missing key, and then fails."""
+    keys = [durable.hash_key(name) for name in ("string", "scores", "missing")]
+    fill = "redis.call('SET', KEYS[1], 'ann') redis.call('ZADD', KEYS[2], 5, 'ann')"
+    holder = await durable.checkpointer.claim("failing", HOUR, HOUR)
+    assert holder is not None
+    await durable.checkpointer.transact(holder, "fill", LuaEffect(fill, keys))
+    failing = LuaEffect(f"redis.call({call}) return redis.error_reply('taken')", keys)
+    await durable.checkpointer.transact(holder, "k", failing)
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        "'SET', KEYS[1], 'bob', 'NX'",
+        "'ZADD', KEYS[2], 'GT', 4, 'ann'",
+        "'LPOP', KEYS[3]",
+        "'SORT', KEYS[2], 'ALPHA'",
+        "'PFCOUNT', KEYS[3]",
+    ],
+)
+async def test_a_command_that_changes_nothing_is_no_write(durable: RedisDurable, call: str) -> None:
+    """[CKP-TRANSACT-TORN]"""
+    with pytest.raises(ResponseError, match="taken"):
+        await fail_after(durable, call)
+    assert "k" not in await durable.checkpointer.load("failing")
+
+
+@pytest.mark.parametrize(
+    "call", ["'ZADD', KEYS[2], 'GT', 6, 'ann'", "'PUBLISH', KEYS[3], 'booked'"]
+)
+async def test_a_write_that_replies_zero_is_a_write(durable: RedisDurable, call: str) -> None:
+    """[CKP-TRANSACT-TORN]"""
+    with pytest.raises(EffectTorn, match="taken"):
+        await fail_after(durable, call)
+
+
+async def test_without_info_each_write_command_is_a_write(
+    own_redis: RedisServer, durable: RedisDurable
+) -> None:
+    """[CKP-TRANSACT-TORN]"""
+    own_redis.call("ACL", "SETUSER", "default", "-info")
+    with pytest.raises(EffectTorn, match="taken"):
+        await fail_after(durable, "'SET', KEYS[1], 'bob'")
+
+
+async def test_an_effect_takes_more_keys_and_arguments_than_lua_can_unpack(
+    durable: RedisDurable, holder: Pass
+) -> None:
+    numbers = range(1, 8_101)
+    keys = [durable.hash_key(str(number)) for number in numbers]
+    source = "return cjson.encode({#KEYS, KEYS[1], KEYS[#KEYS], #ARGV, ARGV[1], ARGV[#ARGV]})"
+    seen = await durable.checkpointer.transact(holder, "k", LuaEffect(source, keys, numbers))
+    assert seen == [8_100, keys[0], keys[-1], 8_100, "1", "8100"]
+
+
 async def test_an_error_that_was_handled_is_no_failure(durable: RedisDurable, holder: Pass) -> None:
     """A failed command leaves no trace in Redis, so an effect may go on after `pcall`; one that it
     returns is a failure.

@@ -22,9 +22,14 @@ for _, workflow in ipairs(failures[1] and redis.call('ZRANGEBYSCORE', M, int(APA
   end
 end
 
+local ends = {F}
+for _, set in ipairs(failures) do
+  table.insert(ends, set)
+end
+
 while #minutes < tonumber(ARGV[2]) do
   local first
-  for _, times in ipairs({F, unpack(failures)}) do
+  for _, times in ipairs(ends) do
     local time = tonumber(redis.call('ZRANGEBYSCORE', times, int(since), '+inf', 'WITHSCORES', 'LIMIT', 0, 1)[2])
     first = time and math.min(time, first or time) or first
   end

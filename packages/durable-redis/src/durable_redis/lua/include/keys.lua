@@ -3,7 +3,7 @@
 -- when the last pass of each began or ended. Of the queue: Z when each workflow is due, D the state of each, X what was delivered, N the notification list,
 -- B those that failed permanently, by time, Y those that are retrying, by their next attempt, W the last heartbeat of each worker, and S, if there is one,
 -- the stream. Keys that few calls need are not passed: their names are made from these, so they are in the same slot.
-local R, L, C, T, I, U, F, M, Z, D, X, N, B, Y, W, S = unpack(KEYS)
+local R, L, C, T, I, U, F, M, Z, D, X, N, B, Y, W, S = unpack(KEYS, 1, 16)
 
 -- Returns the name of another key of the partition.
 local function of_partition(name)
