@@ -42,7 +42,8 @@ _CALLS_A_MODEL = "langchain_core.language_models"
 def classified(*, from_model: bool = False) -> Generator[None]:
     """Marks a provider's error as retryable or not, as it propagates.
 
-    A 4xx status is not retried, except 408, 409 and 429. `Retry-After` delays the retry.
+    A 4xx status is not retried, except 408, 409 and 429, or if `x-should-retry` asks for it.
+    `Retry-After` delays the retry.
 
     Args:
         from_model: Whether the block only calls a model, so that every HTTP error in it is the
@@ -68,6 +69,7 @@ def _classify(error: BaseException, from_model: bool) -> None:
         and statuses
         and 400 <= statuses[0] < 500
         and statuses[0] not in _WORTH_A_RETRY
+        and not any(_headers_of(one).get("x-should-retry") == "true" for one in causes)
     ):
         vars(error)["durable_final"] = True
     delays = [delay for delay in map(_retry_after, causes) if delay is not None]
@@ -110,14 +112,19 @@ def _status_of(error: BaseException) -> int | None:
     )
 
 
-def _retry_after(error: BaseException) -> float | None:
-    """Returns how many seconds the server asked the client to wait."""
+def _headers_of(error: BaseException) -> dict[str, str]:
+    """Returns the headers of the response, with their names in lower case."""
     response = getattr(error, "response", None)
     given: Any = getattr(response, "headers", None) or getattr(error, "headers", None)
     given = given or _botocore_metadata(response).get("HTTPHeaders")
     if not hasattr(given, "items"):
-        return None
-    headers = {str(name).lower(): str(value) for name, value in given.items()}
+        return {}
+    return {str(name).lower(): str(value) for name, value in given.items()}
+
+
+def _retry_after(error: BaseException) -> float | None:
+    """Returns how many seconds the server asked the client to wait."""
+    headers = _headers_of(error)
     if (milliseconds := _positive(headers.get("retry-after-ms", ""))) is not None:
         return milliseconds / 1000
     asked = headers.get("retry-after", "")

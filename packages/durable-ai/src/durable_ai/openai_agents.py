@@ -1,7 +1,8 @@
 """OpenAI Agents SDK: in a workflow function, `Runner.run` runs agents that survive a crash.
 
 Model calls, tools, handoffs, guardrails and session access are steps, and an `as_tool` agent has
-steps of its own. A run with a `sandbox` or an `input_queue` is refused.
+steps of its own. A run with a `sandbox` or an `input_queue` is refused, and so is an agent with
+skills, plugins or `lazy` fields.
 
 `Runner.run_streamed` yields its events only once the response is recorded. It does not wait for
 approvals, so resolve them as the SDK documents.

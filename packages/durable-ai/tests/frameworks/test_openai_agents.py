@@ -360,6 +360,35 @@ async def test_what_a_session_writes_is_written_once(tmp_path: Path) -> None:
         session.close()
 
 
+class Conversation(Torn):
+    """A session that gives each item an id and another form, and takes one item at a time."""
+
+    async def add_items(self, items: list[Any], **rest: Any) -> None:
+        for item in items:
+            content = item["content"]
+            parts = [{"type": "input_text", "text": content}] if type(content) is str else content
+            stored = {"type": "message", "id": f"msg_{len(self.lost)}", "content": parts}
+            await super().add_items([item | stored], **rest)
+
+
+async def test_a_session_that_rewrites_its_items_gets_each_once(tmp_path: Path) -> None:
+    agent = Agent("clerk", model=ScriptedModel([[assistant_message("done")]]))
+    session = Conversation("chat", tmp_path / "chats.db")
+
+    async def body(run: Run) -> None:
+        asked: Any = [{"role": "user", "content": text} for text in ("tea", "tea", "cake")]
+        await Runner.run(agent, asked, session=session)
+
+    async with MemoryDurable() as durable:
+        await start(durable, "chat/1")
+        worker = Worker(durable, retry=Retry(first=timedelta(milliseconds=1)))
+        async with worker.running({"chat": body}):
+            assert await result(durable, "chat/1", wait=timedelta(seconds=60)) == Finished(None)
+    stored: Any = await session.get_items()
+    session.close()
+    assert [item["content"][0]["text"] for item in stored] == ["tea", "tea", "cake", "done"]
+
+
 async def test_an_approval_takes_yes_no_or_a_text_and_refuses_the_rest_where_it_is_given() -> None:
     """A `1` was taken for a no."""
     async with MemoryDurable() as durable:
@@ -643,7 +672,23 @@ async def test_the_tools_of_an_mcp_server_are_steps() -> None:
         *(function_call("price", {"what": what}, call_id=what) for what in ("tea", "cake"))
     )
     started: Any = {"command": sys.executable, "args": [str(program)]}
-    async with MCPServerStdio(started, name="shop", client_session_timeout_seconds=60) as shop:
+    asked_for = []
+
+    def admits(context: Any, tool: Any) -> bool:
+        asked_for.append(context.agent)
+        return True
+
+    def needs_approval(context: Any, agent: Any, tool: Any) -> bool:
+        asked_for.append(agent)
+        return False
+
+    async with MCPServerStdio(
+        started,
+        name="shop",
+        client_session_timeout_seconds=60,
+        tool_filter=admits,
+        require_approval=needs_approval,
+    ) as shop:
         agent = Agent("buyer", model=model, mcp_servers=[shop])
 
         async def body(run: Run) -> str:
@@ -655,6 +700,7 @@ async def test_the_tools_of_an_mcp_server_are_steps() -> None:
     assert "cake is 4.50" in survived.value
     steps = {key.partition("/")[2] for key in survived.keys}
     assert steps >= {"1/tools of shop", "1/model", "1/price/tea", "1/price/cake", "2/model"}
+    assert {id(one) for one in asked_for} == {id(agent)}
 
 
 class Plan(BaseModel):

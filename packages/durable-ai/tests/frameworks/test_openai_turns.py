@@ -57,3 +57,22 @@ async def test_live_input_is_refused(passes):
             )
 
     await passes(ask)
+
+
+@pytest.mark.skipif(not hasattr(agents, "lazy"), reason="this version of the SDK lacks them")
+@pytest.mark.parametrize("field", ["skills", "instructions", "tools"])
+async def test_an_agent_that_loads_on_demand_is_refused(field, passes):
+    fields = {
+        "skills": [agents.Skill("refund", description="Refunds.", markdown="Ask first.")],
+        "instructions": agents.lazy(lambda: "Be brief."),
+        "tools": [agents.lazy(lambda: [])],
+    }
+    expert = agents.Agent("expert", **{field: fields[field]})
+
+    async def ask():
+        with pytest.raises(Misconfigured, match="'expert' has skills, plugins or `lazy` fields"):
+            await Runner.run(
+                agents.Agent("clerk", model=ScriptedModel(), handoffs=[expert]), "Pay."
+            )
+
+    await passes(ask)

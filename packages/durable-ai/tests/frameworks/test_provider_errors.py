@@ -90,6 +90,12 @@ async def test_4xx_is_final_except_408_409_and_429(provider, ask) -> None:
 
 
 @each_framework
+async def test_a_4xx_is_retried_if_the_provider_asks_for_it(provider, ask) -> None:
+    provider.answers = [(400, {"X-Should-Retry": "true"}, {})]
+    assert (await after_one_pass(lambda: ask(provider.client)))[0] == "retrying"
+
+
+@each_framework
 async def test_retry_after_is_obeyed_in_each_of_its_forms(provider, ask) -> None:
     date = formatdate(time.time() + 300, usegmt=True)
     for headers in {"Retry-After": "300"}, {"Retry-After": date}, {"retry-after-ms": "300000"}:

@@ -64,9 +64,11 @@ from durable_ai._context import AllChanges, Watch, watch_of, watched_step
 from durable_ai._names import calls_tool, names_of
 from durable_ai._openai import records, responses
 from durable_ai._openai.config import Durability, durability_of
+from durable_ai._openai.sessions import count_arrived
 from durable_ai._openai.stand_ins import (
     arguments_of,
     like,
+    loads_on_demand,
     original_of,
     own_agent,
     replace_agents_in,
@@ -307,6 +309,12 @@ class AgentRun:
         """Returns a copy of an agent, with steps for what it does."""
         agent = own_agent(agent)
         if (made := self._agents.get(id(agent))) is None:
+            if loads_on_demand(agent):
+                raise Misconfigured(
+                    f"workflow {self.run.workflow!r}: the agent {agent.name!r} has skills, plugins "
+                    "or `lazy` fields, and a replay would lack what they have loaded: run it in a "
+                    "step"
+                )
             made = self._agents[id(agent)] = self._copy(agent, agent)
             if isinstance(agent.model, Model):
                 made.model = self._model(agent.model)
@@ -316,7 +324,7 @@ class AgentRun:
             ]
             made.input_guardrails = [self._guardrail(one) for one in agent.input_guardrails]
             made.output_guardrails = [self._guardrail(one) for one in agent.output_guardrails]
-            made.mcp_servers = [self._mcp_server(one) for one in agent.mcp_servers]
+            made.mcp_servers = [self._mcp_server(one, agent) for one in agent.mcp_servers]
         return made
 
     def _copy(self, source: Agent[Any], original: Agent[Any]) -> Agent[Any]:
@@ -325,6 +333,12 @@ class AgentRun:
         async def get_all_tools(made: Agent[Any], *args: Any, **named: Any) -> list[Tool]:
             tools = await type(made).get_all_tools(made, *args, **named)
             return [self._tool(tool) for tool in tools]
+
+        async def get_mcp_tools(made: Agent[Any], *args: Any, **named: Any) -> list[Tool]:
+            """Lists the servers of the copy. The SDK would take those of the public agent."""
+            return await type(made).get_mcp_tools(
+                like(made, _agents_public_agent=None), *args, **named
+            )
 
         def clone(made: Agent[Any], **changes: Any) -> Agent[Any]:
             """Clones the copy with its steps. Sentry runs a clone in place of the given agent."""
@@ -345,7 +359,7 @@ class AgentRun:
             twin = clone(made)
             for one in fields(made):
                 if one.init and one.name not in _WITH_STEPS:
-                    setattr(twin, one.name, copy.deepcopy(getattr(made, one.name), memo))
+                    vars(twin)[one.name] = copy.deepcopy(getattr(made, one.name), memo)
             return twin
 
         made = copy.copy(source)
@@ -357,6 +371,7 @@ class AgentRun:
         replace_methods(
             made,
             get_all_tools=partial(get_all_tools, made),
+            get_mcp_tools=partial(get_mcp_tools, made),
             clone=partial(clone, made),
             __deepcopy__=partial(deep_copy, made),
         )
@@ -532,20 +547,23 @@ class AgentRun:
 
         return replace(guardrail, name=guardrail.get_name(), guardrail_function=function)
 
-    def _mcp_server(self, server: MCPServer) -> MCPServer:
+    def _mcp_server(self, server: MCPServer, agent: Agent[Any]) -> MCPServer:
+        """Returns a server whose listing is a step. Its callbacks get the application's agent."""
         server = without_proxy(server)
 
-        async def list_tools(*args: Any, **named: Any) -> list[MCPTool]:
+        async def list_tools(context: Any = None, _: object = None, **named: Any) -> list[MCPTool]:
             async def step_function() -> object:
-                return _mcp_tools.dump_python(
-                    await server.list_tools(*args, **named), mode="json", exclude_unset=True
-                )
+                tools = await server.list_tools(context, agent, **named)
+                return _mcp_tools.dump_python(tools, mode="json", exclude_unset=True)
 
             return _mcp_tools.validate_python(
                 await self._step(f"{self._turn + 1}/tools of {server.name}", step_function)
             )
 
-        return like(server, list_tools=list_tools)
+        def needs_approval(tool: MCPTool, _: object, **named: Any) -> object:
+            return server._get_needs_approval_for_tool(tool, agent, **named)  # pyright: ignore[reportPrivateUsage]
+
+        return like(server, list_tools=list_tools, _get_needs_approval_for_tool=needs_approval)
 
     def recording_session(self, session: Session) -> Session:
         """Returns a session whose reads and writes are steps.
@@ -569,15 +587,16 @@ class AgentRun:
 
         @wraps(session.add_items)
         async def add_items(items: list[Any], *args: Any, **named: Any) -> None:
-            now = known + to_jsonable_python(items)
+            new = to_jsonable_python(items)
             context = {"wrapper": named["wrapper"]} if "wrapper" in named else {}
 
             async def step_function() -> None:
-                if to_jsonable_python(await session.get_items(len(now), **context)) != now:
-                    await session.add_items(items, *args, **named)
+                stored = await session.get_items(len(known) + len(new), **context)
+                if rest := items[count_arrived(to_jsonable_python(stored), known, new) :]:
+                    await session.add_items(rest, *args, **named)
 
             await self._step("history/add", step_function)
-            known[:] = now
+            known.extend(new)
 
         return like(session, get_items=get_items, add_items=add_items)
 

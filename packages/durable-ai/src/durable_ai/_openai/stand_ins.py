@@ -56,6 +56,11 @@ def arguments_of(agent: Agent[Any]) -> dict[str, object]:
     return {one.name: getattr(agent, one.name) for one in fields(agent) if one.init}
 
 
+def loads_on_demand(agent: Agent[Any]) -> bool:
+    """Returns whether an agent has skills, plugins or `lazy` fields, which older SDKs lack."""
+    return any(vars(agent).get(name) for name in ("skills", "plugins", "_lazy_config"))
+
+
 def own_agent(agent: Agent[Any]) -> Agent[Any]:
     """Returns the application's agent for a copy, with what was assigned to it if it is a clone."""
     cloned: dict[str, object] = getattr(agent, "_as_cloned", {})

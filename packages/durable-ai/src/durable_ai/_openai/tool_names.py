@@ -14,7 +14,7 @@ from typing import Any, Never  # noqa: TID251 # their signatures have `Any`
 from agents import Agent, FunctionTool, Handoff
 
 from durable_ai._names import names_of
-from durable_ai._openai.stand_ins import own_agent
+from durable_ai._openai.stand_ins import loads_on_demand, own_agent
 from durable_core.errors import Misconfigured
 from durable_flow.runtime.run import Run
 
@@ -67,7 +67,7 @@ def _step_tools(first: Agent[Any]) -> set[str] | None:
             continue
         seen[id(one)] = one
         agent = own_agent(one)
-        if agent.mcp_servers or _finds_own_tools(type(agent)):
+        if agent.mcp_servers or loads_on_demand(agent) or _finds_own_tools(type(agent)):
             return None
         unread += map(_target_of, agent.handoffs)
         for tool in agent.tools:
