@@ -1,19 +1,34 @@
 """How every client puts a signal into an inbox."""
 
-from collections.abc import Iterable, Mapping
-from itertools import dropwhile
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import dropwhile, islice
 
 from durable_core import keys
 from durable_core._steps.storing import as_stored
 from durable_core._values.plain_form import is_dict
+from durable_core.backend._excerpts import load_at_least
 from durable_core.codec import first_by_value, is_same_value
 from durable_core.contract import Client, Durable, Entry, Failed, Recorded
 from durable_core.errors import NotAsked, TooLarge
-from durable_core.history._later_waits import ended_waits
+from durable_core.history._later_waits import ended_waits, wait_names
 from durable_core.history._signals import LateSignal, Signal, signal_id
 
 # How many signals are kept after a wait has ended, so that a sender cannot fill the history.
 _MOST_LATE = 10
+
+
+async def load_waits(
+    durable: Durable, workflow: str, key: str, others: Sequence[str], mentioning: Sequence[str]
+) -> Mapping[str, object]:
+    """Like `load_at_least` of `others`, with the answers and deadlines of the waits for a key."""
+    number = 2
+    while True:
+        names = list(islice(wait_names(key), number))
+        wanted = [*others, *names, *(keys.UNTIL + name for name in names)]
+        records = await load_at_least(durable.checkpointer, workflow, wanted, mentioning=mentioning)
+        if len(ended_waits(records, key)) < number:
+            return records
+        number *= 8
 
 
 async def keep_late(

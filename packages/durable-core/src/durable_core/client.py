@@ -9,7 +9,7 @@ from durable_core import keys
 from durable_core._details import with_saga
 from durable_core._engine.foreign import context_sources, describe_foreign, refuse_counted_limits
 from durable_core._log import log
-from durable_core._signalling import deliver_signal, keep_late, position_of
+from durable_core._signalling import deliver_signal, keep_late, load_waits, position_of
 from durable_core._steps.storing import as_stored
 from durable_core._steps.wait_checks import NAMED_TYPES
 from durable_core._values.plain_form import is_dict
@@ -102,7 +102,9 @@ async def signal(
     value = as_sent(store, value)
     stored = as_stored(store.checkpointer, workflow, key, value)
     wait = await _find_open_wait(store, workflow, key, stored)
-    records = await store.checkpointer.load(workflow)
+    # With `once`, the store recognizes a repeat, so the earlier signals need not be searched for.
+    texts = [key] if once is None else []
+    records = await load_waits(store, workflow, key, [keys.OUTCOME, keys.LIFE, keys.CANCEL], texts)
     if keys.OUTCOME not in records and (keys.LIFE in records or keys.CANCEL in records):
         raise Misconfigured(f"{workflow!r} has been restarted or cancelled: {_USE_FLOW}")
 

@@ -1,7 +1,7 @@
 """What an engine asks about a store, beyond the contract."""
 
 lazy from durable_core._engine.foreign import context_sources
-lazy from durable_core._signalling import deliver_signal, keep_late, position_of
+lazy from durable_core._signalling import deliver_signal, keep_late, load_waits, position_of
 lazy from durable_core.backend import _thresholds as thresholds
 lazy from durable_core.backend._callers import (
     DjangoConnection,
@@ -45,6 +45,7 @@ __all__ = [
     "listed_in",
     "listen_to_statements",
     "load_at_least",
+    "load_waits",
     "log_loss",
     "look_up",
     "monotonic_of",

@@ -37,6 +37,7 @@ from durable_core.engines.stores import (
     deliver_signal,
     keep_late,
     load_at_least,
+    load_waits,
     position_of,
     prefers,
 )
@@ -446,19 +447,12 @@ async def _load_waits(durable: Durable, workflow: str, key: str) -> Mapping[str,
 
     Of a cancelled workflow it also returns the cancellations, and the messages with `start=`.
     """
-    load = partial(load_at_least, durable.checkpointer, workflow)
+    load = partial(load_waits, durable, workflow, key, [keys.LIFE, keys.STARTED, keys.CANCEL])
     texts = [*texts_of(key), CANCEL_MARK]
-    number = 2
-    while True:
-        names = list(islice(wait_names(key), number))
-        deadlines = (keys.UNTIL + name for name in names)
-        wanted = [keys.LIFE, keys.STARTED, keys.CANCEL, *names, *deadlines]
-        records = await load(wanted, mentioning=texts)
-        if keys.CANCEL in records or any(one.key == CANCEL_MARK for one in signals_in(records)):
-            records = await load(wanted, mentioning=[*texts, "start"])
-        if len(ended_waits(records, key)) < number:
-            return records
-        number *= 8
+    records = await load(texts)
+    if keys.CANCEL in records or any(one.key == CANCEL_MARK for one in signals_in(records)):
+        return await load([*texts, "start"])
+    return records
 
 
 async def _with_deadline_as_cancel(
