@@ -164,6 +164,7 @@ def test_the_mark_of_format_1_follows_the_old_records(before, copied):
         "life:saga-closed:undo: refund",
         "life:saga-look:woken parcel/1",
         "life:saga-signal:collected",
+        "life:saga-shut:collected",
     ],
 )
 def test_a_marker_is_no_step_of_format_1(marker):

@@ -6,7 +6,8 @@ step itself has the records of any step, which say how it has ended. Once one ha
 block is complete, and a further `finish` in it records nothing of its own.
 
 `Saga.finish_on` records the same call after its wait, once the signal is known to have come first.
-Before it waits, it leaves the marker `life:saga-signal:<wait>`, which names its block.
+Before it waits, it leaves the marker `life:saga-signal:<wait>`, which names its block. If
+that block fails, `life:saga-shut:<wait>` separates an answer that counts from one that is too late.
 
 A fork copies the record only together with the end of its step.
 """
@@ -20,6 +21,7 @@ from durable_flow.runtime.history._cancellation import BEGUN as BEGUN
 from durable_flow.runtime.history._cancellation import given_up
 from durable_flow.runtime.history._sagas import AWAITS as AWAITS
 from durable_flow.runtime.history._sagas import BLOCKED as BLOCKED
+from durable_flow.runtime.history._sagas import SHUT as SHUT
 from durable_flow.runtime.history._sagas import has_succeeded
 lazy from durable_flow.runtime.history.reader._inspection import Inspection
 

@@ -38,7 +38,7 @@ from typing import Literal, NamedTuple, cast
 
 from durable_core import keys
 from durable_core.contract import Written
-from durable_flow._saga.finish_records import AWAITS, BEGUN, finishes_in
+from durable_flow._saga.finish_records import AWAITS, BEGUN, SHUT, finishes_in
 from durable_flow.runtime.history import History, last_attempt, next_attempt_key
 from durable_flow.runtime.history._cancellation import STOPPING as STOPPING
 from durable_flow.runtime.history._cancellation import UNDOING as UNDOING
@@ -59,7 +59,17 @@ UNDONE_MESSAGE = "undone: "  # followed by the reason of the decision
 FIRST_DECISION = f"{UNDOING}1"
 FIRST_LEFT_OPEN = f"{LEFT_OPEN}1"
 _DONE_ONCE = "life:saga-look:"
-UNCOPIED_MARKERS = (ENTERED, LEFT_OPEN, CLOSED, WAITED, ABANDONED, AWAITS, AT_FINISH, _DONE_ONCE)
+UNCOPIED_MARKERS = (
+    ENTERED,
+    LEFT_OPEN,
+    CLOSED,
+    WAITED,
+    ABANDONED,
+    AWAITS,
+    SHUT,
+    AT_FINISH,
+    _DONE_ONCE,
+)
 
 CANCEL_UNDOES = (
     "Cancelling runs these undos, but a step without an undo stays done, so check first whether "

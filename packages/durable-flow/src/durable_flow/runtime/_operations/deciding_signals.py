@@ -1,4 +1,4 @@
-"""Decides whether the signal of a saga's `finish_on` came before every cancellation.
+"""Decides whether the signal of a saga's `finish_on` came before every cancellation and failure.
 
 The worker and the sender both ask, and have to agree. So only the order of the stored records and
 the store's timestamps count, and not when either of them checks.
@@ -15,7 +15,7 @@ from durable_core.engines.stores import load_at_least
 from durable_flow.runtime._operations.cancelled_above import cancelled_above
 from durable_flow.runtime.history._cancellation import BEGUN
 from durable_flow.runtime.history._deadlines import current_deadline
-from durable_flow.runtime.history._sagas import AWAITS, is_undone_at
+from durable_flow.runtime.history._sagas import AWAITS, is_shut_out, is_undone_at
 from durable_flow.runtime.history.signals import _signals_for_wait  # pyright: ignore[reportPrivateUsage]
 
 
@@ -55,6 +55,8 @@ async def why_too_late(store: Durable, workflow: str, wait: str, *, is_sent: boo
         return ""
     if is_undone_at(records, wait):
         return "its saga is undone"
+    if is_shut_out(records, wait):
+        return "its saga has failed"
 
     now = await store.scheduler.now()
     above = await cancelled_above(store.checkpointer, workflow, records, now)

@@ -57,7 +57,7 @@ here. A fork copies only the markers in bold, except in a workflow from data for
 | `_revived_children` | a failed child that may run again | revives |
 | `waiters` | a wait for another workflow's end | waits |
 | `_sagas` | the sagas | **saga**, saga-entered, saga-open, saga-closed |
-| | what a block has caught or awaits | saga-abandoned, saga-signal, saga-child |
+| | what a block has caught or awaits | saga-abandoned, saga-signal, saga-shut, saga-child |
 | `runtime._holds.records` | the slots of limits | hold, left, lists, bequest |
 | `_order`, `_ticks` | the path of a replay | **order**, **patch**, each |
 | | where a retried step returns | keeps-position, position-fits |

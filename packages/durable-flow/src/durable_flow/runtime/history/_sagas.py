@@ -4,6 +4,7 @@ Sagas write these records, except `AT_FINISH`, and `durable_flow._saga.records` 
 """
 
 from collections.abc import Collection, Iterator, Mapping
+from itertools import takewhile
 from typing import Literal, cast
 
 from durable_core import keys
@@ -20,6 +21,8 @@ COMPLETED = "life:saga:"
 """Key prefix that marks a saga's block as complete, followed by the name of its first undo."""
 AWAITS = "life:saga-signal:"
 """Key prefix, followed by the wait of a `finish_on`. The value identifies the saga's block."""
+SHUT = "life:saga-shut:"
+"""Key prefix, followed by the wait of a `finish_on` whose block fails. Later answers are late."""
 AT_FINISH = "life:saga-child:"
 """Key prefix, followed by the call of a child. The value identifies the child's saga block.
 
@@ -87,6 +90,13 @@ def is_undone_at(records: History, wait: str) -> bool:
     place = _field(records[AWAITS + wait], "place") if AWAITS + wait in records else None
     decisions = (records[key] for key in records if key.startswith(UNDOING))
     return place is not None and any(_field(one, "place") == place for one in decisions)
+
+
+def is_shut_out(records: History, wait: str) -> bool:
+    """Returns whether the answer to a `finish_on` was stored only after its block had failed."""
+    if wait not in records or SHUT + wait not in records:
+        return False
+    return wait not in takewhile((SHUT + wait).__ne__, records)
 
 
 def _field(record: object, name: str) -> object:

@@ -28,7 +28,7 @@ from durable_flow.runtime._functions.arguments import NOTHING
 from durable_flow.runtime._operations.cancelled_above import cancelled_above
 from durable_flow.runtime._operations.deciding_signals import deadline_in, is_in_time
 from durable_flow.runtime.history._cancellation import BEGUN
-from durable_flow.runtime.history._sagas import TIMED_OUT
+from durable_flow.runtime.history._sagas import TIMED_OUT, is_shut_out
 
 # How often a child checks on a cancelled ancestor. A cancellation that reaches the child wakes it,
 # but nothing wakes it if a shield protects it.
@@ -73,6 +73,17 @@ class DecidingWait[T]:
             self._spare_if_first(key)
             self._cancellation.request_poll()
         await self._replay.call(key, key, object, partial(self._write, record))
+
+    async def has_accepted_answer(self) -> bool:
+        """Returns whether the sender of an answer may have been told that it counts."""
+        written = await self._read_history()
+        answer = written.get(self.name)
+        # A pass writes the record for a signal from the inbox, whose sender was promised nothing.
+        if answer is None or answer.token is not None or is_same_value(answer.value, TIMED_OUT):
+            return False
+        if is_shut_out(written, self.name):
+            return False
+        return is_in_time({self.name}, written, await self._ends(written))
 
     @property
     def value(self) -> T:
@@ -136,8 +147,14 @@ class DecidingWait[T]:
 
         A worker only records those two cancellations later, so this compares times, not positions.
         """
+        written = await self._read_history()
+        ends = await self._ends(written)
+        return is_in_time(self._arrivals(), written, ends)
+
+    async def _read_history(self) -> Mapping[str, Written]:
         records = self._records
         read = partial(records.checkpointer.history, records.workflow)
-        written: Mapping[str, Written] = await records.claim.insist(None, read)
-        ends = [*deadline_in(written, records), *(await self._cancelled_above()).values()]
-        return is_in_time(self._arrivals(), written, ends)
+        return await records.claim.insist(None, read)
+
+    async def _ends(self, written: Mapping[str, Written]) -> list[datetime]:
+        return [*deadline_in(written, self._records), *(await self._cancelled_above()).values()]
