@@ -93,6 +93,7 @@ class ActivePass[E]:
         try:
             await asyncio.wait([task])
             self._refuse_own_tasks()
+            self._stop_if_outdated()
             stop = self._stop
         finally:  # from now on no call begins, not even in the function's `finally`
             self._stop = self._stop or Fenced(self.workflow, self.records.claim.holder.token)
@@ -237,6 +238,7 @@ class ActivePass[E]:
 
     def _admit(self, requests: Sequence[Request]) -> None:
         """Checks that the next call, or a gather's calls, may begin, and reserves the names."""
+        self._stop_if_outdated()
         self._raise_if_over()
         # The timer of an asyncio timeout is not recorded, so it would not outlive this pass.
         if self._task is not None and self._task.is_in_timeout:
@@ -274,6 +276,10 @@ class ActivePass[E]:
         except Exception as error:
             self.failures.note_raised(request.key, error)
             raise
+
+    def _stop_if_outdated(self) -> None:
+        if self._stop is None and (outdated := self.failures.missing.refusal(self.workflow)):
+            self._stop = Halted(outdated)
 
     def _raise_if_over(self) -> None:
         if self._stop is not None:

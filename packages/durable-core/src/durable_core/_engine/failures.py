@@ -25,6 +25,7 @@ from durable_core._marks import mark_step
 from durable_core._steps.storing import store_details
 from durable_core.errors import SAME_EVERY_PASS, NeedsFlow, NotEncodable, NotParsed, StepFailed
 from durable_core.history._caught import CaughtRecords, shorten
+from durable_core.history._classes import MissingClasses
 from durable_core.history._failures import advice_on_caught, as_caught, replayed, step_failed
 from durable_core.history._retries import (
     Caught,
@@ -49,6 +50,7 @@ class Failures[E]:
         self._records = records
         self._names = names
         self._stored = CaughtRecords()
+        self.missing: MissingClasses = MissingClasses()
         self.unrecorded: dict[str, Exception] = {}
         # The exceptions of each call, in their stored form. A loop may get several from one step.
         self._to_record: dict[str, list[Caught]] = {}
@@ -80,7 +82,7 @@ class Failures[E]:
             self.note_raised(key, failed)
             raise failed
         self._stored.upcoming(values, key).popleft()
-        self._recorded[key] = replayed(workflow, key, caught)
+        self._recorded[key] = replayed(workflow, key, caught, self.missing)
         self._names.note_failure(key)
         raise self._recorded[key]
 

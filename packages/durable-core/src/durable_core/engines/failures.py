@@ -32,12 +32,15 @@ lazy from durable_core._introspection.tracebacks import (
 )
 lazy from durable_core._log import LIBRARY_PACKAGES, enable_loggers, is_first, log
 lazy from durable_core._marks import mark_step, needs_restart, step_of, take_decided
+lazy from durable_core.history._classes import MissingClasses, ReplayOutdated
 
 __all__ = [
     "LIBRARY_PACKAGES",
     "MAX_REASON",
     "MAX_TRACE",
     "Details",
+    "MissingClasses",
+    "ReplayOutdated",
     "WithAttributes",
     "attach_details",
     "details_of",

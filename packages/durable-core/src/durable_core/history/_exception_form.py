@@ -4,6 +4,9 @@
     attributes of the original. An attribute that is no plain value, such as a response, keeps only
     its own numbers and texts. If the class is not loaded, or cannot be instantiated, the nearest
     base class is used, with `StepFailed` in place of `Exception`.
+[RUN-CAUGHT-LOADED] If a pass has replayed an exception without one of its classes, and that class
+    is then loaded, the pass begins no further work and does not end the workflow. A worker repeats
+    the pass without counting a failure, and `resume` raises a `DurableError`.
 
 Nothing is imported or unpickled, and no constructor of an exception runs: a record must not be
 able to run code.
@@ -11,7 +14,6 @@ able to run code.
 
 import dataclasses
 import math
-import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from operator import attrgetter
@@ -20,11 +22,11 @@ from typing import cast
 
 from durable_core._details import Details, attach_details
 from durable_core._failure_report import MAX_REASON, is_exception_group, message_of
-from durable_core._introspection.lazy_imports import import_if_postponed
 from durable_core._marks import NOT_STORED
 from durable_core._values.classes import SCALARS
 from durable_core._values.plain_form import is_dict, is_list, plain
 from durable_core.errors import StepFailed
+from durable_core.history._classes import MissingClasses
 from durable_core.history._details import as_field, details_in
 from durable_core.keys import storable
 from durable_core.parsing import check_parser, parsed
@@ -172,7 +174,7 @@ def _has_parser(kind: type) -> bool:
 # Reading
 
 
-def rebuild(workflow: str, key: str, form: object) -> Exception:
+def rebuild(workflow: str, key: str, form: object, missing: MissingClasses) -> Exception:
     """Returns the exception that a step raised on an earlier pass, as far as that is possible.
 
         try:
@@ -187,13 +189,13 @@ def rebuild(workflow: str, key: str, form: object) -> Exception:
     paths = cast("list[str]", fields["classes"])
     name = paths[0].replace(":", ".").rpartition(".")[2]
     for path in paths:
-        kind = _find_exception(path)
-        if kind is not None:
+        kind = missing.find(path)
+        if kind is not None and issubclass(kind, Exception):
             if paths.count(path) > 1:
                 kind = _find_namesake(kind, paths)
             # A class of an extension module may refuse to be built. Try its base class then.
             with suppress(Exception):
-                return _Reader(workflow, key).exception(kind, name, fields)
+                return _Reader(workflow, key, missing).exception(kind, name, fields)
     failed = StepFailed(workflow, key, name, str(fields["text"]))
     return attach_details(failed, fields.get("details"))
 
@@ -204,12 +206,13 @@ class _Reader:
 
     workflow: str
     key: str
+    missing: MissingClasses
 
     def exception(self, kind: type[Exception], name: str, form: Mapping[str, object]) -> Exception:
         text = str(form["text"])
         if "members" in form:
             forms = cast("list[object]", form["members"])
-            members = [rebuild(self.workflow, self.key, member) for member in forms]
+            members = [rebuild(self.workflow, self.key, member, self.missing) for member in forms]
             # only the form of a group has "members"
             group = cast("type[ExceptionGroup[Exception]]", kind)
             return ExceptionGroup.__new__(group, text, members)
@@ -244,9 +247,9 @@ class _Reader:
             case {"float": str(text)}:
                 return float(text)
             case {"exception": object() as form}:
-                return rebuild(self.workflow, self.key, form)
+                return rebuild(self.workflow, self.key, form, self.missing)
             case {"class": str(path), "value": object() as value}:
-                kind = _find_in_module(path)
+                kind = self.missing.find(path)
                 if kind is not None and _has_parser(kind):
                     with suppress(Exception):  # the class may have changed since the write
                         return parsed(self.workflow, self.key, check_parser(kind), value)
@@ -272,41 +275,6 @@ def _allocate(kind: type[Exception]) -> Exception:
     builtin = next(base for base in kind.__mro__ if base.__module__ == "builtins")
     # The cast holds because a built-in exception class comes before `object` in the MRO.
     return cast("type[Exception]", builtin).__new__(kind)
-
-
-def _find_in_module(path: str) -> type | None:
-    module, _, qualified_name = path.partition(":")
-    # If only an `except` clause uses a lazy import, the class is not loaded yet.
-    import_if_postponed(module)
-    found: object = sys.modules.get(module)
-    for name in qualified_name.split("."):
-        found = getattr(found, "__dict__", {}).get(name)
-    return found if isinstance(found, type) else None
-
-
-def _find_exception(path: str) -> type[Exception] | None:
-    """Returns a loaded class: the newest, if a function has defined several.
-
-        def connect():
-            class Away(Exception): ...
-
-    No module has `Away` as an attribute, so the subclasses of `Exception` are searched. Otherwise a
-    replay would miss `except Away`. Test: `test_a_group_keeps_its_members_and_their_causes`.
-    """
-    found = _find_in_module(path)
-    if found is not None:
-        return found if issubclass(found, Exception) else None
-    module, _, qualified_name = path.partition(":")
-    same_name: list[type[Exception]] = []
-    unvisited = [Exception]
-    for kind in unvisited:
-        unvisited += type.__subclasses__(kind)
-        if kind.__qualname__ == qualified_name:
-            same_name.append(kind)
-    # a script is `__main__` in one process, and imported by its name in another
-    in_module = [kind for kind in same_name if kind.__module__ == module]
-    in_script = [kind for kind in same_name if "__main__" in (module, kind.__module__)]
-    return next(reversed(in_module or in_script), None)
 
 
 def _find_namesake(base: type[Exception], paths: list[str]) -> type[Exception]:

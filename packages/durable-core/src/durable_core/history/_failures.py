@@ -11,6 +11,7 @@ from durable_core._failure_report import message_of
 from durable_core._marks import mark_step
 from durable_core.backend import _thresholds as thresholds
 from durable_core.errors import AttemptLost, StepFailed, TooLarge
+from durable_core.history._classes import MissingClasses
 from durable_core.history._details import details_in
 from durable_core.history._exception_form import form_of_exception, rebuild
 from durable_core.history._formats import History
@@ -64,9 +65,9 @@ def as_caught(error: Exception, store_details: Callable[[object], Details]) -> C
     return Caught(type(error).__name__, message_of(error), form, keys.storable(trace))
 
 
-def replayed(workflow: str, key: str, caught: Caught) -> Exception:
+def replayed(workflow: str, key: str, caught: Caught, missing: MissingClasses) -> Exception:
     """Returns the exception that a replay raises for the record of a caught exception."""
-    error = rebuild(workflow, key, caught.form)
+    error = rebuild(workflow, key, caught.form, missing)
     note = f"This is replayed from the record of step {key!r}, which raised it at"
     mark_step(error, key)
     vars(error)["__notes__"] = [f"{note}\n{caught.trace}".rstrip()]

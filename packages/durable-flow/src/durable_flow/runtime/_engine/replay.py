@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping,
 from functools import partial
 from typing import Final, Never, cast
 
-from durable_core.contract import Durable, Recorded, Torn
+from durable_core.contract import Durable, Recorded, Torn, Wait
 from durable_core.engines.failures import mark_step
 from durable_core.engines.steps import Planned
 from durable_core.errors import Cancelled, EffectTorn, Misconfigured, StepFailed
@@ -262,6 +262,8 @@ class Replay[E = Never]:
         try:
             if (transaction := attempted.get()) is not None:
                 transaction.refuse_call_under_lock(self.workflow, key)
+            if self.failures.missing.paths:
+                await self._hold_if_outdated(call)
             if self.cancellation.is_noticed and self.missed.is_unchecked:
                 await self._check_cleanup()
             if self.failures.errors:
@@ -293,6 +295,15 @@ class Replay[E = Never]:
         except Cancelled:
             self.missed.begin_cleanup()
             raise
+
+    async def _hold_if_outdated(self, call: Call) -> None:
+        """Keeps a call waiting until `Ending` asks for another pass. [RUN-CAUGHT-LOADED]
+
+        Ending the pass here would interrupt the steps of other branches.
+        Test: `test_a_running_step_is_not_interrupted`.
+        """
+        while call.made_in is self.calls.mark and self.failures.missing.refusal(self.workflow):
+            await self.calls.hold(call, Wait("time", call.key, None))
 
     async def _check_cleanup(self) -> None:
         """Ends the pass if its cleanup misses recorded calls. [RUN-ADDED-REFUSED]"""

@@ -5,6 +5,7 @@ import threading
 from durable_core import Completed, Finished
 from durable_core._values.copies import copy_of
 from durable_core.errors import NotParsed
+from durable_core.history._classes import MissingClasses
 from durable_core.history._exception_form import PartlyRecorded, form_of_exception, rebuild
 from durable_flow.runtime import history
 from durable_flow.runtime._claim import Claim
@@ -34,7 +35,7 @@ def test_an_exception_with_an_endless_argument_is_recorded_in_part():
     """RUN-CAUGHT-CLASS"""
     endless = []
     endless.append(endless)
-    (part,) = rebuild("w", "a", form_of_exception(ValueError(endless))).args
+    (part,) = rebuild("w", "a", form_of_exception(ValueError(endless)), MissingClasses()).args
     while isinstance(part, list):
         (part,) = part
     assert isinstance(part, PartlyRecorded)

@@ -6,7 +6,7 @@ from functools import cached_property
 
 from durable_core import keys
 from durable_core.contract import Wait
-from durable_core.engines.failures import log, steps_behind
+from durable_core.engines.failures import MissingClasses, log, steps_behind
 from durable_core.engines.records import advice_on_caught, read_caught, replayed
 from durable_flow.runtime import history
 from durable_flow.runtime._engine.branches import branch
@@ -41,6 +41,7 @@ class Failures:
             blocks.
         is_postponing: Whether new calls are refused or wait, because the pass will be repeated.
         final_steps: The steps whose recorded exceptions have ended the workflow.
+        missing: The classes that replayed exceptions have had to do without.
     """
 
     def __init__(
@@ -74,6 +75,7 @@ class Failures:
         self._thread_at_rest: asyncio.Event = asyncio.Event()
         self._thread_at_rest.set()
         self.final_steps: list[str] = []
+        self.missing: MissingClasses = MissingClasses()
         self._left_in_background: dict[str, Exception] = {}
         self._logged_as_delayed: set[str] = set()
 
@@ -107,7 +109,8 @@ class Failures:
     def replayed(self, key: str, record: object) -> Exception | None:
         """Rebuilds the exception in a record. Returns `None` unless the workflow had caught it."""
         caught = read_caught(record)
-        return None if caught is None else replayed(self._records.workflow, key, caught)
+        workflow = self._records.workflow
+        return None if caught is None else replayed(workflow, key, caught, self.missing)
 
     def take_repeated(self, key: str) -> object:
         """Takes the record of a step's next exception, if the workflow then repeated the step.

@@ -34,7 +34,7 @@ from collections.abc import Awaitable, Callable
 from typing import cast
 
 from durable_core.contract import Failed, Finished, Wait
-from durable_core.engines.failures import leaves, step_of
+from durable_core.engines.failures import ReplayOutdated, leaves, step_of
 from durable_core.engines.steps import Again, check_all_awaited
 from durable_core.errors import Cancelled, DurableError, Fenced, GiveUp, StepFailed, Suspended
 from durable_core.keys import INPUT, OUTCOME
@@ -92,6 +92,7 @@ class Ending[T]:
         """Goes through the stages, and returns the result or the waits, or raises."""
         try:
             await self._join_branches()
+            self._raise_if_outdated()
             needs_next_pass = await self._settle_failures()
             if self._cancellation.is_noticed:
                 await self._check_missed_calls()
@@ -107,7 +108,7 @@ class Ending[T]:
                 self._leave_failures_in_background()
             return outcome
         except (Exception, Cancelled) as error:
-            if self._calls.sagas is not None:
+            if self._calls.sagas is not None and not isinstance(error, ReplayOutdated):
                 await self._calls.sagas.after_failure(error)
             raise
         finally:
@@ -132,6 +133,12 @@ class Ending[T]:
             # This comes first, because it collects the waits that `calls.close` cancels.
             self._cancellation.close()
             await until_done(calls.close(), calls.cancel)
+
+    def _raise_if_outdated(self) -> None:
+        """Skips the other stages, which would record a wrong path. [RUN-CAUGHT-LOADED]"""
+        outdated = self._failures.missing.refusal(self._workflow)
+        if outdated is not None and self._state.lost is None:
+            raise outdated
 
     # Stage 2: record the failures, and decide whether another pass is needed
 

@@ -107,7 +107,7 @@ class Commit:
             self._end_pass()
             self._replay.calls.state.raise_if_over()
         await records.note(next_unanswered_key(records, self._key), None)
-        raise rebuild(records.workflow, self._key, unanswered.form)
+        raise rebuild(records.workflow, self._key, unanswered.form, self._replay.failures.missing)
 
     async def decide(self, error: Exception | asyncio.CancelledError) -> None:
         """Returns once the records show whether the commit has landed, or else ends the pass."""

@@ -17,6 +17,7 @@ import durable_flow.runtime.worker._turn.overrun as overrun
 from durable_core.contract import Finished, Pass, Turn, Value, Wait
 from durable_core.engines.failures import (
     MAX_REASON,
+    ReplayOutdated,
     free_variables,
     has_loop_crashed,
     needs_restart,
@@ -221,6 +222,8 @@ class ActiveTurn[E]:
             decision = self._decide_after_loss(lost)
         except CommitUndecided:  # [RUN-TRANSACT-DECIDED]
             decision = HandBack("a commit got no answer")
+        except ReplayOutdated:  # [RUN-CAUGHT-LOADED]
+            decision = HandBack("the class of a replayed exception was loaded")
         except Cancelled as cancelled:
             decision = Finish.cancelled(cancelled.reason)
         except KeyboardInterrupt as interrupt:
