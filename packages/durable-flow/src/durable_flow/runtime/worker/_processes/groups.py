@@ -7,6 +7,7 @@ from pathlib import Path
 
 _PROCESSES = Path("/proc")
 _TRACKER = b"from multiprocessing.resource_tracker import main"
+_MOST_ROUNDS = 20  # a group whose members fork faster than they are killed loses its tracker too
 
 
 def kill_group(group: int) -> None:
@@ -14,19 +15,33 @@ def kill_group(group: int) -> None:
 
     The tracker ends by itself after the others, and first removes their shared memory and
     semaphores. Only Linux lists the members of a group.
+
+    It never stops the group first: if the caller then died, the guard would be stopped too, and
+    the group would stay for ever.
     """
-    # macOS refuses a group that has only zombies.
-    with suppress(ProcessLookupError, PermissionError):
-        os.killpg(group, signal.SIGSTOP)  # so that no member forks meanwhile
-        members = _list_members(group)
+    if not _kill_all_but_trackers(group):
+        # macOS refuses a group that has only zombies.
+        with suppress(ProcessLookupError, PermissionError):
+            os.killpg(group, signal.SIGKILL)
+
+
+def _kill_all_but_trackers(group: int) -> bool:
+    """Kills one member after another, and returns whether it has spared a tracker and no other."""
+    killed: set[int] = set()
+    for _ in range(_MOST_ROUNDS):  # a member may have forked since the last list
+        members = _list_members(group) - killed
         trackers = set(filter(_is_tracker, members))
         if not trackers:
-            os.killpg(group, signal.SIGKILL)
-            return
-        for pid in members - trackers:
+            return False
+        if members == trackers:
+            return True
+        # The worker first, and then the youngest. So the guard, which is the worker's first fork,
+        # is still there to kill the rest if the caller dies meanwhile.
+        for pid in sorted(members - trackers, key=lambda pid: (pid != group, -pid)):
             with suppress(ProcessLookupError, PermissionError):
                 os.kill(pid, signal.SIGKILL)
-        os.killpg(group, signal.SIGCONT)
+            killed.add(pid)
+    return False
 
 
 def _list_members(group: int) -> set[int]:
