@@ -91,6 +91,25 @@ if os.environ.get("IMPATIENT"):
     pulse.INTERVAL, state._MAX_SILENCE = 0.1, 2
 sys.exit(worker.main())
 """
+# The store refuses work of the queue `mail`, as a read replica does of all. After a few refusals,
+# by when the process has reported its phase, it leaves a file.
+READ_ONLY = """
+import os
+from pathlib import Path
+from durable_sqlite import SqliteDurable
+
+begin, refusals = SqliteDurable.begin, []
+
+async def begin_if_promoted(store, *args, **options):
+    if store.scheduler.queue == "mail" and not Path("promoted").exists():
+        refusals.append(None)
+        if len(refusals) == 4:
+            Path(f"refused {os.getpid()}").touch()
+        raise OSError("the server is read-only")
+    return await begin(store, *args, **options)
+
+SqliteDurable.begin = begin_if_promoted
+"""
 SETTINGS = """
 INSTALLED_APPS = ["durable_flow.django"]
 DATABASES = {"default": %r}
@@ -271,6 +290,25 @@ def test_it_is_alive_in_an_outage_and_at_a_start_during_one(probed: Probed, way:
             server.start()
             assert probed.outcome("quick/1") == Finished("done")
             assert running.stop() == 0
+
+
+@slow
+def test_it_is_not_ready_until_the_store_has_given_out_work(probed: Probed) -> None:
+    (probed.folder / "hasty.py").write_text(READ_ONLY + HASTY)
+    with probed.command("--processes 2 --preload --queues default,mail") as running:
+        running.workers(2)
+        wait_until(lambda: len(list(probed.folder.glob("refused *"))) == 2, "both ask", PATIENCE)
+        assert (probed.status("/live"), probed.status("/ready")) == (200, 503)
+        (probed.folder / "promoted").touch()
+        probed.wait_for(live=200, ready=200)
+
+
+@slow
+def test_it_is_ready_if_one_queue_has_taken_all_its_room(probed: Probed) -> None:
+    probed.start("slow/1")
+    with probed.command("--concurrency 1 --queues default,mail"):
+        probed.wait_for_file("waits for go")
+        probed.wait_for(live=200, ready=200)
 
 
 def database_at(url: str) -> dict[str, object]:

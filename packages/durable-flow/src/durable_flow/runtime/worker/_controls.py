@@ -45,6 +45,12 @@ def is_serving[E](worker: Worker[E]) -> bool:
     return loop is not None and loop.is_taking and not loop.stalls.is_stalled
 
 
+def can_take_work[E](worker: Worker[E]) -> bool:
+    """Returns whether a worker is running, and its store has shown that it gives out work."""
+    loop = worker._loop  # pyright: ignore[reportPrivateUsage]
+    return loop is not None and loop.can_take_work
+
+
 def end_for_restart[E](worker: Worker[E], before: Callable[[], None]) -> None:
     """Makes a worker call `before`, end its passes and raise, if its store cannot recover.
 

@@ -10,5 +10,6 @@
 With a supervisor, only the supervisor listens, and the processes send it their pulses.
 
 The command is alive unless an event loop has stopped turning, whatever the state of the store. It
-is ready while all its workers serve, and never during a shutdown.
+is ready once all its workers have been able to take work, for as long as they serve, and never
+during a shutdown.
 """

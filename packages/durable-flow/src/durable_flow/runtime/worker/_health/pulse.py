@@ -7,10 +7,13 @@ from collections.abc import Callable
 from typing import Literal, Never, Self
 
 from durable_flow.runtime.worker import Worker
-from durable_flow.runtime.worker._controls import is_running, is_serving
+from durable_flow.runtime.worker._controls import can_take_work, is_running, is_serving
 
 type Phase = Literal["starting", "serving", "halted"]
-"""A worker is halted while it drains or is stalled, and after its end."""
+"""A worker is starting until it has been able to take work, which it cannot on a read replica.
+
+It is halted while it drains or is stalled, and after its end.
+"""
 
 INTERVAL = 5.0  # seconds between two reports of the same phase
 _TICK = 0.1  # seconds
@@ -52,6 +55,9 @@ class Pulse:
             report(phase)
 
     def _find_phase(self) -> Phase:
-        if self.worker is not None and is_running(self.worker):
-            return "serving" if is_serving(self.worker) else "halted"
-        return "starting" if self._phase == "starting" else "halted"
+        is_starting = self._phase == "starting"
+        if self.worker is None or not is_running(self.worker):
+            return "starting" if is_starting else "halted"
+        if not is_serving(self.worker):
+            return "halted"
+        return "starting" if is_starting and not can_take_work(self.worker) else "serving"

@@ -29,6 +29,7 @@ class ServedQueue[E]:
         self.announcer: Announcer = Announcer(settings, router)
         self.held: int = 0  # how many of the worker's slots this queue's turns occupy
         self.failures: int = 0  # consecutive failures of the store's `begin`
+        self.has_answered: bool = False  # whether a `begin` has ever succeeded
 
     def enter(self) -> None:
         """Makes this the queue of the turns that the current task starts."""

@@ -91,6 +91,7 @@ class _Slot:
     process: Process | None = None
     start_at: float = 0.0
     has_run: bool = False
+    has_recycled: bool = False  # whether a process has been replaced as planned, after its work
     deaths: int = 0  # consecutive processes that died before running for `_STABLE` seconds
     failed_starts: int = 0  # consecutive processes that ended before their worker began
     uptime: float = 0.0  # seconds that the replaced processes have worked since the last crash
@@ -118,7 +119,7 @@ class _Slot:
         """
         if self.beat is not None and self.beat.phase != "starting":
             return self.beat.phase == "serving"
-        return self.has_run and self.deaths == 0 and not self.is_done
+        return self.has_recycled and self.deaths == 0 and not self.is_done
 
 
 class _Supervisor:
@@ -354,6 +355,7 @@ class _Supervisor:
         slot.retired.append(process)
         slot.process = None
         slot.is_crowded = False
+        slot.has_recycled = True
         slot.deaths = 0
         if process.running_since is not None:
             slot.uptime += time.monotonic() - process.running_since
