@@ -13,7 +13,7 @@ _COMPLETION = "_AsCompletedIterator._handle_completion"  # notifies `as_complete
 # The callbacks with which a task ends the future of a `gather` or a `shield`.
 _SHIELD = "shield.<locals>._inner_done_callback"
 PASS_OUTWARDS = ("gather.<locals>._done_callback", _SHIELD)
-# A cancelled `shield` leaves these callbacks on its task.
+# In Python 3.15.0, a cancelled `shield` leaves these callbacks on its task. 3.15.1 leaves none.
 _SHIELD_LOG = getattr(asyncio.tasks, "_log_on_exception", None)
 _LEFT_BY_SHIELD = ("_log_on_exception", "shield.<locals>._clear_awaited_by_callback")
 
@@ -179,7 +179,7 @@ def remove_shield_log(future: asyncio.Future[object]) -> None:
 
         await asyncio.wait_for(asyncio.shield(run.child("hotel", ...)), 2)  # times out
 
-    asyncio would log each suspension of the child's task as an error.
+    Python 3.15.0 would log each suspension of the child's task as an error. 3.15.1 does not.
     Test: `test_twin_a_shield_says_that_the_child_is_meant_to_go_on`.
     """
     if _SHIELD_LOG is not None:
