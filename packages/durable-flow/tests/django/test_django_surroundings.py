@@ -237,6 +237,25 @@ def test_the_worker_finds_a_later_version_beside_jobs(project):
             assert client.result("order/1", wait=timedelta(seconds=PATIENCE)) == Finished("v2")
 
 
+@pytest.mark.parametrize(
+    ("imported", "message"),
+    [
+        (
+            declare("order", "v2").replace("@workflow", "@workflow(version=2)"),
+            "CommandError: version 2 of the workflow 'order' is imported, at shop.other:order",
+        ),
+        ("raise SystemExit", "CommandError: an import exits with 0, in line 1 of"),
+    ],
+    ids=["version", "exit"],
+)
+def test_the_worker_refuses_what_an_import_would_hide(project, imported, message):
+    project.configure(["shop"])
+    tasks = "import shop.other\n" + declare("order", "v1")
+    project.write({"shop/tasks.py": tasks, "shop/other.py": imported})
+    project.manage("durable_worker", "--burst", "--store", "own.db", status=1)
+    assert message in project.log
+
+
 FAILS_ONCE = """
 import os
 from django.db import migrations

@@ -5,6 +5,7 @@ from typing import TypeGuard
 
 from durable_core.contract import CheckpointCodec
 from durable_flow.inputs import import_object
+from durable_flow.inputs._objects import unquoted
 
 
 async def load(name: str) -> object:
@@ -14,11 +15,11 @@ async def load(name: str) -> object:
         ValueError: The name is not `module:attribute`.
         ImportError: It cannot be imported or called.
     """
-    module, _, attribute = name.strip().partition(":")
+    module, _, attribute = unquoted(name).partition(":")
     if not module or not attribute:
         raise ValueError(f"--app takes module:attribute, such as shop.storage:codec, not {name!r}")
     try:
-        found = import_object(name.strip(), call=True)
+        found = import_object(unquoted(name), call=True)
         return await found if inspect.isawaitable(found) else found
     except Exception as error:
         raise ImportError(

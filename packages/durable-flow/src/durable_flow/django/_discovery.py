@@ -15,11 +15,12 @@ from django.utils.module_loading import module_has_submodule
 
 from durable_core.errors import Misconfigured
 from durable_flow.django._jobs import project
+from durable_flow.inputs._objects import refusing_exit
 from durable_flow.jobs._decorator import declared_jobs
 from durable_flow.jobs._running.workflow import JobWorkflow
 from durable_flow.runtime._interface.passes import version_of
 from durable_flow.runtime.events import log
-from durable_flow.worker._targets import perform_lazy_imports, workflows_in
+from durable_flow.worker._targets import Found, perform_lazy_imports, workflows_in
 from durable_flow.workflows import Workflow
 
 type AnyWorkflow = Workflow[Never, object]
@@ -28,6 +29,7 @@ _TASKS = "durable_flow.django.tasks"
 _INSTALLED = frozenset({"site-packages", "dist-packages"})
 
 
+@refusing_exit()
 def discover() -> list[str]:
     """Returns the targets: `workflows` modules, the modules of jobs, and the task backend."""
     # Skip a `workflows` module without workflows: another app may use that name for something else.
@@ -47,7 +49,7 @@ def __getattr__(name: str) -> object:
     if name == "JOBS":
         return _project_jobs()
     if name == "WORKFLOWS":
-        return _workflows_beside_jobs()
+        return Found(_workflows_beside_jobs())
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 

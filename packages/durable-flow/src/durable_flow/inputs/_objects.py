@@ -3,13 +3,18 @@
 import importlib
 import os
 import sys
+from collections.abc import Generator
+from contextlib import contextmanager
 from operator import attrgetter
+lazy import traceback
+
+from durable_core.errors import Misconfigured
 
 
 def import_object(name: str, *, call: bool = False) -> object:
     """Returns the object that `module:attribute` names. The module may be in the working directory.
 
-    Whatever the import or the call raises is passed on.
+    Any exception of the import or the call is passed on.
 
     Args:
         name: Such as `shop.storage:codec`. The attribute may have dots.
@@ -18,13 +23,37 @@ def import_object(name: str, *, call: bool = False) -> object:
 
     Raises:
         ValueError: The name has no module or no attribute.
+        Misconfigured: The import calls `sys.exit`.
     """
     module, _, attribute = name.partition(":")
     if not module or not attribute:
         raise ValueError(f"{name!r} is not module:attribute, such as shop.storage:codec")
     make_working_directory_importable()
-    found: object = attrgetter(attribute)(importlib.import_module(module))
+    with refusing_exit():
+        found: object = attrgetter(attribute)(importlib.import_module(module))
     return call_if_factory(found) if call else found
+
+
+@contextmanager
+def refusing_exit() -> Generator[None]:
+    """Raises `Misconfigured` if an import in the block exits, which could pass for success."""
+    try:
+        yield
+    except SystemExit as exiting:
+        frames = traceback.extract_tb(exiting.__traceback__)
+        imports = [frame for frame in frames if frame.name == "<module>"]
+        place = (imports or frames)[-1]
+        raise Misconfigured(
+            f"an import exits with {exiting.code or 0!r}, in line {place.lineno} of "
+            f'{place.filename}: if that is a script, put the call under `if __name__ == "__main__"`'
+        ) from None
+
+
+def unquoted(setting: str) -> str:
+    """Returns a setting without the quotation marks that some readers of env files keep."""
+    setting = setting.strip()
+    is_quoted = len(setting) > 1 and setting[0] == setting[-1] and setting[0] in "'\""
+    return setting[1:-1].strip() if is_quoted else setting
 
 
 def make_working_directory_importable() -> None:

@@ -4,7 +4,7 @@ import multiprocessing
 import os
 from dataclasses import KW_ONLY, dataclass, field
 
-from durable_flow.inputs._objects import make_working_directory_importable
+from durable_flow.inputs._objects import make_working_directory_importable, unquoted
 from durable_flow.worker._frameworks import Framework, load_framework
 from durable_flow.worker._logging import configure_logging
 from durable_flow.worker._targets import WorkflowFunction, import_target, load_workflows
@@ -61,7 +61,7 @@ def import_application(
     if process_name is not None:
         multiprocessing.current_process().name = process_name
     configure_logging(settings.log_level, source="[%(processName)s] " if is_one_of_several else "")
-    app = settings.app or os.environ.get("DURABLE_APP")
+    app = unquoted(settings.app or os.environ.get("DURABLE_APP", ""))
     return Application(
         framework,
         workflows,

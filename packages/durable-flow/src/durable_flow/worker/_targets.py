@@ -15,16 +15,24 @@ from typing import Never, cast
 from durable_core import Durable
 from durable_core.errors import Misconfigured, shortened
 from durable_flow.entities import Entity
+from durable_flow.inputs._objects import refusing_exit
 from durable_flow.jobs._decorator import declared_jobs
 from durable_flow.jobs._job import Job
+from durable_flow.jobs._running.workflow import JobWorkflow
 from durable_flow.runtime import Run
-from durable_flow.runtime._interface.passes import combine
+from durable_flow.runtime._interface.passes import combine, versions_of
 from durable_flow.runtime.events import Observer, log
 from durable_flow.workflows import Workflow
+from durable_flow.workflows._declared import imported_versions
 
 type WorkflowFunction = Callable[[Run[Never]], Awaitable[object]]
 
 
+class Found(list[Workflow[Never, object]]):
+    """Workflows that a search has found, unlike those that somebody has chosen by name."""
+
+
+@refusing_exit()
 def import_target(target: str) -> object:
     """Returns the module or the object that `module` or `module:attribute` names.
 
@@ -47,18 +55,25 @@ def import_target(target: str) -> object:
     try:
         return attrgetter(attribute)(module) if attribute else module
     except AttributeError:
-        known = ", ".join(sorted(one.workflow_name for one in workflows_in(module))) or "none"
+        perform_lazy_imports(module)
+        known = ", ".join(sorted(_workflows_by_attribute(module))) or "none"
         raise Misconfigured(
             f"the module {name} has no attribute {attribute!r}; its workflows are: {known}"
         ) from None
 
 
+@refusing_exit()
 def load_workflows(targets: Sequence[str]) -> dict[str, WorkflowFunction]:
     """Returns the workflow functions of all targets by name. Raises: `Misconfigured`."""
+    searched: set[str] = set()
     found: dict[str, WorkflowFunction] = {}
     added: dict[tuple[str, int], WorkflowFunction] = {}
     for target in targets:
-        named = _named_in(target, import_target(target))
+        imported = import_target(target)
+        held = Found(workflows_in(imported)) if isinstance(imported, ModuleType) else imported
+        named = _named_in(target, held)
+        if isinstance(held, Found):
+            searched.update(name for name, _ in named)
         if not named:
             raise Misconfigured(
                 f"{target} has no workflows: decorate them with @workflow or @job, or name one as "
@@ -75,12 +90,43 @@ def load_workflows(targets: Sequence[str]) -> dict[str, WorkflowFunction]:
                     "@job, or another version= in @workflow"
                 )
             found[name] = combined
+    for name in sorted(searched):
+        _check_versions(name, found[name])
     return found
 
 
+def _check_versions(name: str, function: WorkflowFunction) -> None:
+    """Refuses to overlook a version of a workflow that was found in a module.
+
+    New runs would silently take the old code. To add the version instead could release code that
+    somebody has left out on purpose.
+    """
+    if isinstance(function, (JobWorkflow, Entity)):  # these have no versions
+        return
+    for version, place in sorted(imported_versions(name).items()):
+        if version not in versions_of(function):
+            raise Misconfigured(
+                f"version {version} of the workflow {name!r} is imported, at {place}, but the "
+                "worker would not run it. Import it into a module of the worker, under a Python "
+                "name that no other version has there. To leave it out, give the worker only "
+                "targets of the form module:function for this workflow"
+            )
+
+
+def describe_workflows(workflows: Mapping[str, WorkflowFunction]) -> str:
+    """Lists names for the log, with any versions, as in "mail, order (versions 1, 2)"."""
+    return ", ".join(name + _describe_versions(workflows[name]) for name in sorted(workflows))
+
+
+def _describe_versions(function: WorkflowFunction) -> str:
+    versions = sorted(versions_of(function))
+    if versions == [1]:
+        return ""
+    noun = "version" if len(versions) == 1 else "versions"
+    return f" ({noun} {', '.join(map(str, versions))})"
+
+
 def _named_in(target: str, found: object) -> list[tuple[str, WorkflowFunction]]:
-    if isinstance(found, ModuleType):
-        found = workflows_in(found)
     if isinstance(found, Mapping):
         items = cast("Mapping[object, object]", found).items()
         return [(str(name), _as_function(target, one)) for name, one in items]
@@ -94,9 +140,7 @@ def _named_in(target: str, found: object) -> list[tuple[str, WorkflowFunction]]:
 def workflows_in(module: ModuleType) -> list[Workflow[Never, object]]:
     """Returns the workflows and jobs that a module has, and the jobs of the imported submodules."""
     perform_lazy_imports(module)
-    members = [_unwrap_job(one) for one in vars(module).values()]
-    # by `type`: `isinstance` would evaluate a lazy object, such as Django's settings
-    found = [one for one in members if issubclass(type(one), (Workflow, Entity))]
+    found = list(_workflows_by_attribute(module).values())
     found += [
         job
         for job in declared_jobs()
@@ -104,6 +148,12 @@ def workflows_in(module: ModuleType) -> list[Workflow[Never, object]]:
     ]
     # The checks above leave only workflows and entities.
     return cast("list[Workflow[Never, object]]", list(dict.fromkeys(found)))
+
+
+def _workflows_by_attribute(module: ModuleType) -> dict[str, object]:
+    members = {name: _unwrap_job(one) for name, one in vars(module).items()}
+    # by `type`: `isinstance` would evaluate a lazy object, such as Django's settings
+    return {name: one for name, one in members.items() if issubclass(type(one), (Workflow, Entity))}
 
 
 def perform_lazy_imports(module: ModuleType) -> None:

@@ -1,7 +1,12 @@
 """The workflow function that is running, and the threads that run it."""
 
 lazy from durable_flow.runtime._failure_report import failed_steps_in, list_names
-lazy from durable_flow.runtime._functions.versions import as_first_version, combine, version_of
+lazy from durable_flow.runtime._functions.versions import (
+    as_first_version,
+    combine,
+    version_of,
+    versions_of,
+)
 lazy from durable_flow.runtime._introspection.futures import retrieve_error, share_with_thread
 lazy from durable_flow.runtime._introspection.lazy_imports import finish_own_imports
 lazy from durable_flow.runtime._introspection.threads import frames_of_thread
@@ -16,6 +21,7 @@ __all__ = [  # noqa: RUF022 - by subject
     "finish_own_imports",  # performs flow's lazy imports, so that no pass has to
     # Versions of a workflow function
     "version_of",  # returns the `version=` of a function
+    "versions_of",  # returns each version that `combine` has merged into a function
     "combine",  # returns one function for two versions of a workflow
     "as_first_version",  # returns a function that records no version, for test tools
     # A workflow function in another thread
