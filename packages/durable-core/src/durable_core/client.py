@@ -7,12 +7,13 @@ from typing import overload
 
 from durable_core import keys
 from durable_core._details import with_saga
-from durable_core._engine.foreign import context_sources, describe_foreign, refuse_counted_limits
+from durable_core._engine.foreign import SAGA_SIGNS, context_sources, refuse_counted_limits
 from durable_core._log import log
 from durable_core._signalling import deliver_signal, keep_late, load_waits, position_of
 from durable_core._steps.storing import as_stored
 from durable_core._steps.wait_checks import NAMED_TYPES
 from durable_core._values.plain_form import is_dict
+from durable_core.backend._excerpts import load_at_least
 from durable_core.backend._lookups import clock_for_waits, listed_in, monotonic_of
 from durable_core.backend._wrappers import starts_only_once
 from durable_core.codec import as_name, as_sent, first_by_value
@@ -29,7 +30,7 @@ from durable_core.contract import (
     offers,
 )
 from durable_core.errors import Misconfigured, NotAsked, NotEncodable, NotParsed, shortened
-from durable_core.history._details import as_noted
+from durable_core.history._details import as_noted, details_key
 from durable_core.history._formats import MESSAGE, read_outcome
 from durable_core.history._later_waits import signal_of
 from durable_core.history._signals import Signal, is_signal, signal_id, signals_at
@@ -237,11 +238,14 @@ async def result(
 async def _complete_failure(store: Durable, workflow: str, failed: Failed) -> Failed:
     """Adds the recorded details to a failure.
 
-    If the history may have a saga, which only flow can read, the result's `saga` raises.
+    If the history has a saga, which only flow can read, the result's `saga` raises.
     """
-    records = await store.checkpointer.load(workflow)
+    checkpointer, second = store.checkpointer, details_key(2)
+    records = await load_at_least(checkpointer, workflow, [details_key(1), second, *SAGA_SIGNS])
+    if second in records:  # it has been revived, and has failed with other details
+        records = await checkpointer.load(workflow)
     if not failed.cancelled:
         failed = as_noted(records, failed)
-    if any(describe_foreign(key, records[key]) for key in records if key.startswith(keys.LIFE)):
+    if any(sign in records for sign in SAGA_SIGNS):
         return with_saga(failed, Misconfigured(f"to read the sagas of {workflow!r}, {_USE_FLOW}"))
     return failed

@@ -5,6 +5,7 @@ from datetime import timedelta
 import pytest
 
 import durable_core as core
+import durable_flow
 from durable_core import Recorded
 from durable_core.codec import JsonCodec
 
@@ -63,3 +64,12 @@ async def test_a_signal_reads_no_step_and_no_other_signal(
     assert await engine.signal(store, "rollout/1", key, True, once=once) == expected
     assert decoded
     assert not [text for text in decoded if "long page" in text or "another signal" in text]
+
+
+async def test_the_result_of_a_failed_workflow_reads_no_step(store, decoded):
+    await core.signal(store, "rollout/1", "give up", True)
+    await durable_flow.Worker(store).settle([rollout])
+    decoded.clear()
+    failed = await core.result(store, "rollout/1")
+    assert (failed.details_as(int), failed.saga) == (5, None)
+    assert not [text for text in decoded if "long page" in text]

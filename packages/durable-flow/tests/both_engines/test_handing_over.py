@@ -12,7 +12,9 @@ import durable_flow.runtime as flow
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import Failed, Finished
+from durable_core._engine.foreign import SAGA_SIGNS
 from durable_core.errors import Misconfigured
+from durable_flow.runtime.history._sagas import SIGNS
 from durable_flow.runtime.run.current import current_run
 
 DAY = timedelta(days=1)
@@ -202,3 +204,27 @@ async def test_core_reads_the_details_of_a_failure_under_flow(shop):
     failed = await core.result(shop.store, "order/1")
     assert failed == Failed("no")
     assert failed.details_as(dict[str, str]) == {"field": "street"}
+
+
+async def test_core_reads_the_details_of_the_last_of_several_failures(shop):
+    async def order(run):
+        shop.done.append("fail")
+        raise core.GiveUp("no", details=len(shop.done))
+
+    await core.start(shop.store, "order/1")
+    for number in 1, 2, 3:
+        assert (await shop.settle(core, order)).details_as(int) == number
+        await shop.store.revive("order/1")
+
+
+async def test_core_does_not_guess_what_has_become_of_a_saga(shop):
+    async def order(run):
+        async with durable_flow.Saga(run) as saga:
+            saga.undo("refund", shop.do, "refund")
+            raise core.GiveUp("no")
+
+    await core.start(shop.store, "order/1")
+    assert (await shop.settle(flow, order)).saga == "undone"
+    with pytest.raises(Misconfigured, match="sagas"):
+        _ = (await core.result(shop.store, "order/1")).saga
+    assert set(SAGA_SIGNS) == set(SIGNS)
