@@ -14,7 +14,7 @@ from durable_core import keys
 from durable_core._backoff import Retry, as_policy, refuse_time_limit, while_store_is_away
 from durable_core._engine.foreign import refuse_counted_limits
 from durable_core._engine.turn import ActiveTurn, WorkerState
-from durable_core._log import log
+from durable_core._log import enable_loggers, log
 from durable_core._marks import needs_restart
 from durable_core._open import Store, open
 from durable_core._resume import WorkflowFunction, check_function, execute_pass
@@ -163,6 +163,7 @@ class Worker[E]:
         self, state: WorkerState[E], named: _Named[E], wait: timedelta
     ) -> Sequence[Turn]:
         """Takes as many due workflows as there is room for, and begins a task for each."""
+        enable_loggers()
         room = self._limit - len(self._turns)
         # Claim twice what a step may take: a step can begin with only half of the claim's budget
         # left, and is stopped up to one lease before that ends.
