@@ -78,6 +78,34 @@ def test_twin_with_the_default_codec_it_writes(tmp_path, first_write):
     assert ended.exit_code == 0, ended.output
 
 
+def start_in_empty_store(url, codec, *options):
+    with BlockingClient(url, codec=codec) as client:
+        client.connect()
+    environment = {"DURABLE_URL": url, "DURABLE_APP": None}
+    return CliRunner().invoke(main, ["start", "order/1", "{}", *options], env=environment)
+
+
+def test_an_empty_store_that_was_opened_with_a_codec_needs_it(url):
+    refused = start_in_empty_store(url, vault.codec)
+    assert refused.exit_code != 0
+    assert "opened this store with a custom codec" in refused.output
+    started = start_in_empty_store(url, vault.codec, "--app", "vault:codec")
+    assert started.output == "order/1 started\n"
+
+
+def test_twin_an_empty_store_without_a_codec_takes_a_start(url):
+    started = start_in_empty_store(url, codec=None)
+    assert started.exit_code == 0, started.output
+
+
+def test_twin_a_service_without_a_codec_shares_a_new_store_with_one_that_encrypts(tmp_path):
+    url = f"sqlite:///{tmp_path}/shop.db"
+    with BlockingClient(url, queue="payroll", codec=vault.codec) as payroll:
+        payroll.connect()
+    with BlockingClient(url, queue="shop") as shop:
+        assert shop.start(order, 1, {})
+
+
 def test_twin_a_job_may_have_a_parameter_with_the_name_of_its_note(tmp_path):
     url = f"sqlite:///{tmp_path}/shop.db"
     with BlockingClient(url) as client:

@@ -52,7 +52,7 @@ from durable_core.keys import (
     is_for_engine,
     storable,
 )
-from durable_redis import _crossings, _filing, _footing
+from durable_redis import _codec_note, _crossings, _filing, _footing
 from durable_redis._capacity import LargeValue
 from durable_redis._catalog import RedisCatalog
 from durable_redis._checkpointer import RedisCheckpointer, entry, message_id
@@ -215,6 +215,12 @@ class RedisDurable(Opened, RedisCatalog, RedisQueues, RedisRoster, RedisWaitList
         Raises: `Misconfigured`, `SchemaMismatch`.
         """
         await prepare(self._server, self._layout)
+        if not self._coding.is_json:
+            await _codec_note.write(self._server, self._layout)
+
+    async def has_seen_custom_codec(self) -> bool:
+        """Returns whether any program has opened the store with a custom codec."""
+        return await _codec_note.exists(self._server, self._layout)
 
     async def aclose(self) -> None:
         """Stops listening, and ends the calls in flight."""

@@ -72,6 +72,7 @@ from durable_core.keys import (
 )
 from durable_sqlite import (
     _catalog,
+    _codec_note,
     _crossings,
     _diagnosis,
     _filing,
@@ -198,6 +199,13 @@ class SqliteDurable(ClientHalf, Opened):
     async def prepare(self) -> None:
         """Opens the file and creates or verifies the schema: see `SqliteConnection.prepare`."""
         await self._connection.prepare()
+        if not self._coding.is_json and not await self.has_seen_custom_codec():
+            # Not awaited: the caller may hold the write lock, or may only read the file.
+            self._connection.write_later(_codec_note.write)
+
+    async def has_seen_custom_codec(self) -> bool:
+        """Returns whether any program has opened the store with a custom codec."""
+        return await self._connection.read(_codec_note.exists)
 
     async def aclose(self) -> None:
         """Finishes pending calls, then closes the file: see `SqliteConnection.aclose`."""

@@ -149,11 +149,21 @@ async def check_codec(store: Store, workflow: str) -> None:
     except NotParsed as unreadable:
         message = f"nothing was changed, because {explain(unreadable)}"
         raise ValueError(f"{message}. {_IF_DEFAULT}" if is_assumed else message) from None
-    if is_assumed and not has_records and other is None and await status(store, workflow):
-        raise ValueError(
-            f"nothing was changed, because no record shows the codec of {workflow!r}: {ADVICE}. "
-            f"{_IF_DEFAULT}"
-        )
+    if not is_assumed or has_records or other is not None:
+        return
+    if await _has_seen_custom_codec(store):
+        reason = "a program has opened this store with a custom codec"
+    elif await status(store, workflow):
+        reason = f"no record shows the codec of {workflow!r}"
+    else:
+        return
+    raise ValueError(f"nothing was changed, because {reason}: {ADVICE}. {_IF_DEFAULT}")
+
+
+async def _has_seen_custom_codec(store: Store) -> bool:
+    """Returns whether the store knows of a custom codec. Not every store notes that."""
+    ask: Callable[[], Awaitable[bool]] | None = getattr(store, "has_seen_custom_codec", None)
+    return ask is not None and await ask()
 
 
 async def has_wrong_codec(store: Store) -> bool:
