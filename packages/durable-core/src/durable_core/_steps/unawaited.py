@@ -11,13 +11,11 @@ Test: `test_await_that_is_forgotten_is_an_error`.
 """
 
 from collections.abc import Callable, Coroutine, Generator
-from functools import wraps
 from inspect import CORO_CREATED, currentframe, getcoroutinelocals, getcoroutinestate
 from operator import attrgetter
-from typing import Protocol, cast
+from typing import cast
 
 from durable_core import keys
-from durable_core._values.subclasses import as_name
 from durable_core.errors import Misconfigured
 
 type NotAwaited = dict[str, Unawaited]
@@ -90,30 +88,6 @@ class Unawaited(Coroutine[object, object, object]):
         return Misconfigured(
             f"the workflow function {action} {call}, and never awaited it: write `await {call}`"
         )
-
-
-class _Run(Protocol):
-    _not_awaited: NotAwaited
-
-
-def must_be_awaited[Method: Callable[..., Coroutine[object, object, object]]](
-    method: Method,
-) -> Method:
-    """Makes a method of `Run` return an `Unawaited`."""
-
-    @wraps(method)
-    def call(run: _Run, *args: object, **options: object) -> object:
-        key = args[0] if args else options.get("key")
-        # A subclass of `str` is accepted as a name. [RUN-VALUE-SUBCLASS]
-        if type(key) is not str and isinstance(key, str):
-            key = as_name(key)
-            if args:
-                args = (key, *args[1:])
-            else:
-                options["key"] = key
-        return Unawaited(run._not_awaited, key, method(run, *args, **options))  # pyright: ignore[reportPrivateUsage]
-
-    return cast("Method", call)  # the wrapper has the method's signature
 
 
 def check_all_awaited(not_awaited: NotAwaited, workflow: str) -> None:

@@ -1,83 +1,39 @@
 """How an engine checks a step, retries it and stores its result."""
 
-lazy from durable_core._again import Again, AgainWithCopy
-lazy from durable_core._backoff import (
-    SOON,
-    STUCK_AT,
-    Forever,
-    as_policy,
-    backoff_of_step,
-    is_retryable,
-    refuse_time_limit,
-    report_if_stuck,
-    requested_delay,
-    time_limit_of,
-    while_store_is_away,
-)
-lazy from durable_core._engine.scope import refuse_in_small_engine
-lazy from durable_core._outcomes import folded
-lazy from durable_core._steps.checks import (
-    check_result_type,
-    checked_policy,
-    exception_types,
-    final_member,
-    parser_of,
-    result_as_declared,
-)
-lazy from durable_core._steps.declared_effects import returning_declared
-lazy from durable_core._steps.results import Destination, Planned, record_result, record_typed
-lazy from durable_core._steps.storing import as_stored, plain_form_in, store_details
-lazy from durable_core._steps.unawaited import (
-    NotAwaited,
-    Unawaited,
-    check_all_awaited,
-    must_be_awaited,
-)
-lazy from durable_core._steps.wait_checks import (
-    check_end,
-    check_timeout,
-    check_timeout_of_wait,
-    deadline_of,
-)
-lazy from durable_core._steps.wrapped import is_nested_loop
-
-__all__ = [
-    "SOON",
-    "STUCK_AT",
-    "Again",
-    "AgainWithCopy",
-    "Destination",
-    "Forever",
-    "NotAwaited",
-    "Planned",
-    "Unawaited",
-    "as_policy",
-    "as_stored",
-    "backoff_of_step",
-    "check_all_awaited",
-    "check_end",
-    "check_result_type",
-    "check_timeout",
-    "check_timeout_of_wait",
-    "checked_policy",
-    "deadline_of",
-    "exception_types",
-    "final_member",
-    "folded",
-    "is_nested_loop",
-    "is_retryable",
-    "must_be_awaited",
-    "parser_of",
-    "plain_form_in",
-    "record_result",
-    "record_typed",
-    "refuse_in_small_engine",
-    "refuse_time_limit",
-    "report_if_stuck",
-    "requested_delay",
-    "result_as_declared",
-    "returning_declared",
-    "store_details",
-    "time_limit_of",
-    "while_store_is_away",
-]
+lazy from durable_core._again import Again as Again
+lazy from durable_core._again import AgainWithCopy as AgainWithCopy
+lazy from durable_core._backoff import SOON as SOON
+lazy from durable_core._backoff import STUCK_AT as STUCK_AT
+lazy from durable_core._backoff import Forever as Forever
+lazy from durable_core._backoff import as_policy as as_policy
+lazy from durable_core._backoff import backoff_of_step as backoff_of_step
+lazy from durable_core._backoff import is_retryable as is_retryable
+lazy from durable_core._backoff import refuse_time_limit as refuse_time_limit
+lazy from durable_core._backoff import report_if_stuck as report_if_stuck
+lazy from durable_core._backoff import requested_delay as requested_delay
+lazy from durable_core._backoff import time_limit_of as time_limit_of
+lazy from durable_core._backoff import while_store_is_away as while_store_is_away
+lazy from durable_core._engine.scope import refuse_in_small_engine as refuse_in_small_engine
+lazy from durable_core._outcomes import folded as folded
+lazy from durable_core._steps.checks import check_result_type as check_result_type
+lazy from durable_core._steps.checks import checked_policy as checked_policy
+lazy from durable_core._steps.checks import exception_types as exception_types
+lazy from durable_core._steps.checks import final_member as final_member
+lazy from durable_core._steps.checks import parser_of as parser_of
+lazy from durable_core._steps.checks import result_as_declared as result_as_declared
+lazy from durable_core._steps.declared_effects import returning_declared as returning_declared
+lazy from durable_core._steps.results import Destination as Destination
+lazy from durable_core._steps.results import Planned as Planned
+lazy from durable_core._steps.results import record_result as record_result
+lazy from durable_core._steps.results import record_typed as record_typed
+lazy from durable_core._steps.storing import as_stored as as_stored
+lazy from durable_core._steps.storing import plain_form_in as plain_form_in
+lazy from durable_core._steps.storing import store_details as store_details
+lazy from durable_core._steps.unawaited import NotAwaited as NotAwaited
+lazy from durable_core._steps.unawaited import Unawaited as Unawaited
+lazy from durable_core._steps.unawaited import check_all_awaited as check_all_awaited
+lazy from durable_core._steps.wait_checks import check_end as check_end
+lazy from durable_core._steps.wait_checks import check_timeout as check_timeout
+lazy from durable_core._steps.wait_checks import check_timeout_of_wait as check_timeout_of_wait
+lazy from durable_core._steps.wait_checks import deadline_of as deadline_of
+lazy from durable_core._steps.wrapped import is_nested_loop as is_nested_loop

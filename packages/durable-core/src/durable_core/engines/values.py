@@ -1,152 +1,79 @@
 """How an engine reads declared types, and checks a value against them."""
 
-lazy from durable_core._introspection.compiled import is_compiled
-lazy from durable_core._values.aliases import computed_keys, config_of, input_paths
-lazy from durable_core._values.ambiguity import comparing_with
-lazy from durable_core._values.classes import (
-    SCALARS,
-    TIMES,
-    Field,
-    annotation_of,
-    cached_by_annotation,
-    cached_by_class,
-    fields_of,
-    is_mapping,
-    is_named_tuple,
-    is_root_model,
-    is_sequence,
-    is_stored_as_text,
-    is_struct,
-    is_typed_dict,
-    pydantic_fields,
-    real_class,
-)
-lazy from durable_core._values.comparison import Changed, Comparison, Path, difference_from_record
-lazy from durable_core._values.constructors import nodes_of, runs_own_code
-lazy from durable_core._values.conversions import unread
-lazy from durable_core._values.copies import copy_of, is_json
-lazy from durable_core._values.declared_forms import (
-    BASE64,
-    DICTS,
-    SETS,
-    declared_keys,
-    is_path_class,
-    read_base64,
-    read_key,
-)
-lazy from durable_core._values.hints import (
-    ANY,
-    class_of,
-    is_alias,
-    is_union,
-    members_of,
-    name_of,
-    origin_of,
-    parameter_annotation,
-    unwrap,
-    written_annotations,
-)
-lazy from durable_core._values.notes import Refusal, metadata_of, with_metadata, without_metadata
-lazy from durable_core._values.plain_form import is_dict, is_list, is_plain, parts_by_place
-lazy from durable_core._values.plans import comes_back
-lazy from durable_core._values.readers import (
-    LISTS,
-    OrNone,
-    declared_type,
-    field_types,
-    form_of,
-    is_type,
-    moment,
-)
-lazy from durable_core._values.redaction import redacted, safe_cause
-lazy from durable_core._values.rounding import would_round
-lazy from durable_core._values.sent_types import TYPED_KEYS, has_typed_keys
-lazy from durable_core._values.step_functions import (
-    MOCK_MARK,
-    function_of,
-    is_async,
-    is_async_def,
-    is_mock,
-)
-lazy from durable_core._values.subclasses import as_base, as_queue
-lazy from durable_core._values.verification import read_instance, verified
-
-__all__ = [
-    "ANY",
-    "BASE64",
-    "DICTS",
-    "LISTS",
-    "MOCK_MARK",
-    "SCALARS",
-    "SETS",
-    "TIMES",
-    "TYPED_KEYS",
-    "Changed",
-    "Comparison",
-    "Field",
-    "OrNone",
-    "Path",
-    "Refusal",
-    "annotation_of",
-    "as_base",
-    "as_queue",
-    "cached_by_annotation",
-    "cached_by_class",
-    "class_of",
-    "comes_back",
-    "comparing_with",
-    "computed_keys",
-    "config_of",
-    "copy_of",
-    "declared_keys",
-    "declared_type",
-    "difference_from_record",
-    "field_types",
-    "fields_of",
-    "form_of",
-    "function_of",
-    "has_typed_keys",
-    "input_paths",
-    "is_alias",
-    "is_async",
-    "is_async_def",
-    "is_compiled",
-    "is_dict",
-    "is_json",
-    "is_list",
-    "is_mapping",
-    "is_mock",
-    "is_named_tuple",
-    "is_path_class",
-    "is_plain",
-    "is_root_model",
-    "is_sequence",
-    "is_stored_as_text",
-    "is_struct",
-    "is_type",
-    "is_typed_dict",
-    "is_union",
-    "members_of",
-    "metadata_of",
-    "moment",
-    "name_of",
-    "nodes_of",
-    "origin_of",
-    "parameter_annotation",
-    "parts_by_place",
-    "pydantic_fields",
-    "read_base64",
-    "read_instance",
-    "read_key",
-    "real_class",
-    "redacted",
-    "runs_own_code",
-    "safe_cause",
-    "unread",
-    "unwrap",
-    "verified",
-    "with_metadata",
-    "without_metadata",
-    "would_round",
-    "written_annotations",
-]
+lazy from durable_core._introspection.compiled import is_compiled as is_compiled
+lazy from durable_core._values.aliases import computed_keys as computed_keys
+lazy from durable_core._values.aliases import config_of as config_of
+lazy from durable_core._values.aliases import input_paths as input_paths
+lazy from durable_core._values.ambiguity import comparing_with as comparing_with
+lazy from durable_core._values.classes import SCALARS as SCALARS
+lazy from durable_core._values.classes import TIMES as TIMES
+lazy from durable_core._values.classes import Field as Field
+lazy from durable_core._values.classes import annotation_of as annotation_of
+lazy from durable_core._values.classes import cached_by_annotation as cached_by_annotation
+lazy from durable_core._values.classes import cached_by_class as cached_by_class
+lazy from durable_core._values.classes import fields_of as fields_of
+lazy from durable_core._values.classes import is_mapping as is_mapping
+lazy from durable_core._values.classes import is_named_tuple as is_named_tuple
+lazy from durable_core._values.classes import is_root_model as is_root_model
+lazy from durable_core._values.classes import is_sequence as is_sequence
+lazy from durable_core._values.classes import is_stored_as_text as is_stored_as_text
+lazy from durable_core._values.classes import is_struct as is_struct
+lazy from durable_core._values.classes import is_typed_dict as is_typed_dict
+lazy from durable_core._values.classes import pydantic_fields as pydantic_fields
+lazy from durable_core._values.classes import real_class as real_class
+lazy from durable_core._values.comparison import Changed as Changed
+lazy from durable_core._values.comparison import Comparison as Comparison
+lazy from durable_core._values.comparison import Path as Path
+lazy from durable_core._values.comparison import difference_from_record as difference_from_record
+lazy from durable_core._values.constructors import nodes_of as nodes_of
+lazy from durable_core._values.constructors import runs_own_code as runs_own_code
+lazy from durable_core._values.conversions import unread as unread
+lazy from durable_core._values.copies import copy_of as copy_of
+lazy from durable_core._values.copies import is_json as is_json
+lazy from durable_core._values.declared_forms import BASE64 as BASE64
+lazy from durable_core._values.declared_forms import DICTS as DICTS
+lazy from durable_core._values.declared_forms import SETS as SETS
+lazy from durable_core._values.declared_forms import declared_keys as declared_keys
+lazy from durable_core._values.declared_forms import is_path_class as is_path_class
+lazy from durable_core._values.declared_forms import read_base64 as read_base64
+lazy from durable_core._values.declared_forms import read_key as read_key
+lazy from durable_core._values.hints import ANY as ANY
+lazy from durable_core._values.hints import class_of as class_of
+lazy from durable_core._values.hints import is_alias as is_alias
+lazy from durable_core._values.hints import is_union as is_union
+lazy from durable_core._values.hints import members_of as members_of
+lazy from durable_core._values.hints import name_of as name_of
+lazy from durable_core._values.hints import origin_of as origin_of
+lazy from durable_core._values.hints import parameter_annotation as parameter_annotation
+lazy from durable_core._values.hints import unwrap as unwrap
+lazy from durable_core._values.hints import written_annotations as written_annotations
+lazy from durable_core._values.notes import Refusal as Refusal
+lazy from durable_core._values.notes import metadata_of as metadata_of
+lazy from durable_core._values.notes import with_metadata as with_metadata
+lazy from durable_core._values.notes import without_metadata as without_metadata
+lazy from durable_core._values.plain_form import is_dict as is_dict
+lazy from durable_core._values.plain_form import is_list as is_list
+lazy from durable_core._values.plain_form import is_plain as is_plain
+lazy from durable_core._values.plain_form import parts_by_place as parts_by_place
+lazy from durable_core._values.plans import comes_back as comes_back
+lazy from durable_core._values.readers import LISTS as LISTS
+lazy from durable_core._values.readers import OrNone as OrNone
+lazy from durable_core._values.readers import declared_type as declared_type
+lazy from durable_core._values.readers import field_types as field_types
+lazy from durable_core._values.readers import form_of as form_of
+lazy from durable_core._values.readers import is_type as is_type
+lazy from durable_core._values.readers import moment as moment
+lazy from durable_core._values.redaction import redacted as redacted
+lazy from durable_core._values.redaction import safe_cause as safe_cause
+lazy from durable_core._values.rounding import would_round as would_round
+lazy from durable_core._values.sent_types import TYPED_KEYS as TYPED_KEYS
+lazy from durable_core._values.sent_types import has_typed_keys as has_typed_keys
+lazy from durable_core._values.step_functions import MOCK_MARK as MOCK_MARK
+lazy from durable_core._values.step_functions import function_of as function_of
+lazy from durable_core._values.step_functions import is_async as is_async
+lazy from durable_core._values.step_functions import is_async_def as is_async_def
+lazy from durable_core._values.step_functions import is_mock as is_mock
+lazy from durable_core._values.subclasses import as_base as as_base
+lazy from durable_core._values.subclasses import as_queue as as_queue
+lazy from durable_core._values.verification import read_instance as read_instance
+lazy from durable_core._values.verification import verified as verified

@@ -2,6 +2,7 @@
 
 | module | job |
 | --- | --- |
+| `awaited` | notices a call that the workflow forgets to await |
 | `calling` | finds the step that the caller runs in |
 | `wrapping` | puts the step contexts and a `Simulator` around a function |
 | `checkpoints` | writes the progress of an attempt |

@@ -17,7 +17,7 @@ lazy from uuid import UUID
 
 from durable_core.codec import as_name
 from durable_core.contract import E_contra, Entry
-from durable_core.engines.steps import Unawaited, must_be_awaited
+from durable_core.engines.steps import Unawaited
 from durable_core.engines.values import as_queue
 from durable_core.errors import Misconfigured, StepFailed, shortened
 from durable_core.keys import check_name
@@ -32,6 +32,7 @@ from durable_flow.runtime._functions.workflow_functions import (
     resolve_child,
 )
 from durable_flow.runtime._step_options import EachOptions, Options, Returns
+from durable_flow.runtime._steps.awaited import must_be_awaited
 from durable_flow.runtime._steps.calling import CallingStep
 from durable_flow.runtime._values.given import Given
 from durable_flow.runtime._values.narrowing import deferring_refusals
