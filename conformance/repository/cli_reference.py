@@ -68,7 +68,7 @@ def render() -> str:
     """Returns the page. An option that several commands share is described once."""
     common = _options("list", _COMMON)
     filters = _options("list", _FILTERS)
-    shared = [*_options("revive", _BULK), *_options("send", ["--text"])]
+    shared = [*_options("retry", _BULK), *_options("send", ["--text"])]
     shared += _options("list", ["--json"])
     head = [_HEAD, _table(common), _SHARED_HEAD, _table(shared), _FILTERS_HEAD, _table(filters)]
     return "\n".join([*head, *_sections(main, "durable", filters, shared)])

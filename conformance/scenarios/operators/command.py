@@ -34,7 +34,7 @@ class Command:
                 options.append(word)
             else:
                 arguments.append(word)
-        return cls(verb.replace("revive", "retry"), tuple(arguments), tuple(options), offer)
+        return cls(verb, tuple(arguments), tuple(options), offer)
 
     def __str__(self) -> str:
         return shlex.join([self.verb, *self.arguments, *self.options])

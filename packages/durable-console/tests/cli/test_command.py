@@ -74,13 +74,13 @@ def test_a_workflow_of_another_queue_is_not_said_to_run_again(tmp_path: Path) ->
     asyncio.run(work("gpu", 1))
     asyncio.run(work("default", 101))
     assert "broken; in the queue gpu" in durable(url, "list", "gpu").output
-    for command in (["revive", "gpu/0"], ["delete", "gpu/0", "--yes"]):
+    for command in (["retry", "gpu/0"], ["delete", "gpu/0", "--yes"]):
         refused = durable(url, *command, "--queue", "default")
         assert refused.exit_code == 1
         assert "gpu/0 is in the queue gpu: start the command with --queue gpu" in refused.output
-    assert durable(url, "revive", "--reason", "broken", "--yes", "--queue=default").exit_code == 0
+    assert durable(url, "retry", "--reason", "broken", "--yes", "--queue=default").exit_code == 0
     assert "101  due" in durable(url, "stats").output
-    assert "retried 1 workflow" in durable(url, "revive", "gpu/0", "--queue", "gpu").output
+    assert "retried 1 workflow" in durable(url, "retry", "gpu/0", "--queue", "gpu").output
     assert "102  due" in durable(url, "stats").output
 
 
@@ -102,18 +102,18 @@ def test_a_step_that_waits_for_its_next_attempt_runs_now(tmp_path: Path) -> None
     asyncio.run(work())  # which finds that it is too early
     assert "last failure" not in durable(url, "show", "quote/1").output
     prices.append(900)
-    assert "retried 1 workflow" in durable(url, "revive", "quote/1").output
+    assert "retried 1 workflow" in durable(url, "retry", "quote/1").output
     asyncio.run(work())
     assert "result  900" in durable(url, "show", "quote/1").output
 
 
 def test_what_failed_for_one_reason_runs_again(shop: str) -> None:
-    refused = durable(shop, "revive", "--reason", "mailbox", "--since", "1h", answer="n\n")
+    refused = durable(shop, "retry", "--reason", "mailbox", "--since", "1h", answer="n\n")
     assert (refused.exit_code, "Retry 3 workflows (3 failed)?" in refused.output) == (1, True)
-    revived = durable(shop, "revive", "--reason", "customer-3@", "--yes")
+    revived = durable(shop, "retry", "--reason", "customer-3@", "--yes")
     assert "retried 1 workflow" in revived.output
-    assert "has not failed" in durable(shop, "revive", "invoice/3").output
-    assert durable(shop, "revive").exit_code == 2
+    assert "has not failed" in durable(shop, "retry", "invoice/3").output
+    assert durable(shop, "retry").exit_code == 2
 
 
 def test_what_failed_says_in_which_step_and_need_not_wait_for_its_next_attempt(
@@ -143,7 +143,7 @@ def test_what_failed_says_in_which_step_and_need_not_wait_for_its_next_attempt(
     assert re.search(r"^price .* failed$", shown, re.M)
     assert re.search(r"^failed .* in step 'price': KeyError: …$", shown, re.M)
     prices["piano"] = 900
-    assert "retried 1 workflow" in durable(url, "revive", "--reason", "KeyError", "--yes").output
+    assert "retried 1 workflow" in durable(url, "retry", "--reason", "KeyError", "--yes").output
     asyncio.run(work())
     assert "result  900" in durable(url, "show", "quote/1").output
 
@@ -420,7 +420,7 @@ def test_the_other_stores_answer_the_same(server: str, request: pytest.FixtureRe
     )
     assert "3  failed" in durable(url, "stats").output
     assert "opened" in durable(url, "doctor").output
-    assert "retried 3 workflows" in durable(url, "revive", "--reason", "mailbox", "--yes").output
+    assert "retried 3 workflows" in durable(url, "retry", "--reason", "mailbox", "--yes").output
     assert durable(url, "answer", "contract/lena", "signed", "true").output == "answered\n"
     assert durable(url, "cancel", "subscription/ada", "--yes").exit_code == 0
 

@@ -112,9 +112,9 @@ class Bank(Desk):
             text_of((await self.page(pages[2])).partition("<button")[0]),
             (await self.cli("show", "w/1")).partition("durable retry")[0],
             (await self.cli("wake", "w/1")).partition("durable retry")[0],
-            (await self.cli("revive", "--prefix", "w/", "--force")).partition("[y/N]")[0],
-            (await self.cli("revive", "--all", "--dry-run", "--force")).partition("would retry")[0],
-            (await self.cli("revive", "w/1", "--dry-run", "--force")).partition("would retry")[0],
+            (await self.cli("retry", "--prefix", "w/", "--force")).partition("[y/N]")[0],
+            (await self.cli("retry", "--all", "--dry-run", "--force")).partition("would retry")[0],
+            (await self.cli("retry", "w/1", "--dry-run", "--force")).partition("would retry")[0],
         ]
 
 

@@ -89,12 +89,6 @@ async def test_a_forced_retry_lists_what_it_repeats_and_asks(outage, root, child
     assert outage.done == ["refund", "ship"]
 
 
-async def test_the_flag_safe_is_accepted_but_not_beside_force(outage):
-    await outage.fail("shipment/1")
-    assert "contradicts" in await outage.cli("retry shipment/1 --safe --force", 2)
-    assert "retried 1" in await outage.cli("retry shipment/1 --safe")
-
-
 async def test_a_child_alone_is_left_out_everywhere_with_the_name_of_the_outermost_parent(outage):
     await outage.fail("order/1", "order/2")
     outage.down.clear()

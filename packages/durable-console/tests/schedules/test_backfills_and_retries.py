@@ -121,7 +121,7 @@ async def test_a_period_of_failed_runs_leads_to_their_retry_and_not_to_a_start(d
     assert "Start these runs" in await count_in_the_form(desk, "2020-03-01", "2020-03-05")
 
 
-@pytest.mark.parametrize("how", ["plain", "safe", "button"])
+@pytest.mark.parametrize("how", ["command", "button"])
 async def test_retried_runs_go_one_at_a_time(desk, how):
     await schedule(desk.store, "load", "@yearly", overlap="skip")
     for _ in range(3):
@@ -134,7 +134,7 @@ async def test_retried_runs_go_one_at_a_time(desk, how):
             while await workflows(desk.store, state="failed"):  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
     else:
-        await desk.cli("retry", "--name", "load", "--yes", *["--safe"] * (how == "safe"))
+        await desk.cli("retry", "--name", "load", "--yes")
     waits = sorted(one.waiting[0].key for one in await work(desk))
     assert waits == ["its turn in the schedule"] * 2 + ["work"]
     assert "its turn in the schedule" in await desk.cli("list", "load/")

@@ -24,8 +24,8 @@ def test_a_command_can_be_copied_out_of_a_message(name):
 
 
 def test_an_id_cannot_pass_for_an_option():
-    command = command_line("retry", "--all", options=["--safe"])
-    assert pasted(command) == ["retry", "--safe", "--", "--all"]
+    command = command_line("retry", "--all", options=["--force"])
+    assert pasted(command) == ["retry", "--force", "--", "--all"]
 
 
 @pytest.mark.parametrize("text", ["", "~", "#a", "a!b", "{a,b}", "é 東京", "\t1"])
