@@ -5,6 +5,7 @@ import base64
 import pickle
 import pkgutil
 import sys
+from dataclasses import is_dataclass
 
 import pytest
 
@@ -12,7 +13,7 @@ import durable_core
 from conformance.compatibility import dumps, pickles
 from conformance.compatibility.format1_process import Pickle
 from conformance.compatibility.releases import RELEASES, ROOT
-from durable_core import Finished
+from durable_core import Finished, contract
 from durable_flow.limit import Limit
 from durable_flow.runtime import Worker, result
 from durable_flow.schedule import schedules, trigger
@@ -33,6 +34,15 @@ RECORDED = {
     "durable_flow.saga": "Undone",
 }
 
+# The values of the contract, as a pickle names them.
+PICKLED = {
+    "durable_core.contract._values": (
+        "Delivery Description Entry Failed Failure Finished KeptSlot LimitSeen Listed Minute "
+        "NameSeen Pass Published QueueSeen Recorded Slot Standing Start Torn Turn Wait "
+        "WorkerProfile WorkerSeen Written"
+    ),
+}
+
 
 def test_each_exception_has_the_name_that_records_give_it():
     stored = [f"{module}:{name}" for module, names in RECORDED.items() for name in names.split()]
@@ -40,12 +50,17 @@ def test_each_exception_has_the_name_that_records_give_it():
     assert [f"{kind.__module__}:{kind.__qualname__}" for kind in classes] == stored
 
 
-def test_the_classes_of_the_contract_have_the_path_that_a_release_can_load():
-    """A step may return an `Entry`, and the kit of a release finds the clauses by this path."""
-    classes = [one for one in vars(durable_core.contract).values() if isinstance(one, type)]
-    ours = {one.__module__ for one in classes if one.__module__.startswith("durable")}
-    assert ours == {"durable_core.contract"}
-    assert b"cdurable_core.contract\nFinished\n" in pickle.dumps(Finished(1), protocol=0)
+def test_a_value_of_the_contract_loads_from_a_pickle_with_its_public_path():
+    stored = b"\x80\x02cdurable_core.contract\nFinished\n)\x81}X\x05\x00\x00\x00valueK\x01sb."
+    assert pickle.loads(stored) == Finished(1)
+
+
+def test_each_value_of_the_contract_is_where_new_pickles_name_it():
+    """A step may return an `Entry`. If you move one, keep its path importable."""
+    exported = [getattr(contract, name) for name in contract.__all__]
+    values = [one for one in exported if is_dataclass(one)]
+    stored = {f"{module}:{name}" for module, names in PICKLED.items() for name in names.split()}
+    assert {f"{one.__module__}:{one.__qualname__}" for one in values} == stored
 
 
 @pytest.mark.parametrize("module", ["durable_flow.limit", "durable_flow.limit._limit"])

@@ -344,9 +344,3 @@ LEVELS: Mapping[int, tuple[type, ...]] = {
     ),
 }
 """The protocols of each level."""
-
-# Stored pickles name this module, and the workers of an earlier release have to load them. The kit
-# finds the clauses in the classes that name it.
-for _name in __all__:
-    if isinstance(_exported := globals()[_name], type):
-        _exported.__module__ = __name__
