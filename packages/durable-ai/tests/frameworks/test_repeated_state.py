@@ -4,12 +4,10 @@
 # pyright: reportMissingTypeStubs=false, reportUnknownMemberType=false
 # pyright: reportUnknownVariableType=false, reportUnknownArgumentType=false
 
-import asyncio
 import json
 import operator
 import random
 from collections.abc import Callable
-from itertools import count, takewhile
 from typing import Annotated, Any, TypedDict
 
 import pytest
@@ -24,7 +22,7 @@ from durable_conformance.memory import MemoryDurable
 from durable_conformance.testing import crash_everywhere
 from durable_core import Finished
 from durable_core.errors import DurableError
-from durable_flow.runtime import Run, Worker, result, signal, start
+from durable_flow.runtime import Run, Worker, result, start
 
 pytestmark = pytest.mark.slow
 
@@ -139,37 +137,6 @@ async def test_a_history_with_whole_writes_goes_on(monkeypatch: pytest.MonkeyPat
     assert await result(store, "agent/1") == Finished(await graph.ainvoke(given))
 
 
-@pytest.mark.parametrize("has_order", [False, True])
-@pytest.mark.parametrize(("node", "is_patched"), [(only_new, False), (copied, True)])
-async def test_a_patch_follows_the_mark_that_keeps_out_a_worker_of_0_16(
-    node: Any, is_patched: bool, has_order: bool
-) -> None:
-    """Such a worker reads the order up to its first gap, and looks at the last record."""
-    store, graph = MemoryDurable(), chat(node)
-
-    async def number() -> int:
-        return 1
-
-    async def agent(run: Run) -> object:
-        if has_order:
-            await asyncio.gather(run.step("a", number), run.step("b", number))
-        messages = (await run_graph(graph, {"messages": []}))["messages"]
-        await asyncio.gather(run.step("c", number), run.awaiting("go", bool))
-        return len(messages)
-
-    await start(store, "agent/1")
-    await Worker(store).settle([agent])
-    records = dict(await store.checkpointer.load("agent/1"))
-    order = list(takewhile(records.__contains__, (f"life:order:{n}" for n in count(1))))
-    patches = [key for key, value in records.items() if "patch of" in json.dumps(value)]
-    assert bool(patches) == is_patched == ("engine" in json.dumps(records[order[-1]]))
-    assert all(list(records).index(order[-1]) < list(records).index(key) for key in patches)
-
-    await signal(store, "agent/1", "go", True)
-    await Worker(store).settle([agent])
-    assert await result(store, "agent/1") == Finished(TURNS)
-
-
 def record(repeats: Repeats, step: int, value: object) -> tuple[Any, object]:
     """Returns the record of a write, and the value that is read from it."""
     repeats.reach(step)
@@ -198,7 +165,7 @@ A, B, C = text(1), text(2), text(3)
     ids=range(9),
 )
 def test_a_patch_is_small_and_yields_the_same_value(before: object, after: object) -> None:
-    repeats = Repeats(lambda: True)
+    repeats = Repeats()
     record(repeats, 1, before)
     stored, value = record(repeats, 2, after)
     assert repr(value) == repr(after)
@@ -207,27 +174,27 @@ def test_a_patch_is_small_and_yields_the_same_value(before: object, after: objec
 
 @pytest.mark.parametrize("change", [list[str].clear, list[str].reverse])
 def test_a_later_change_in_place_does_not_reach_a_base(change: Callable[[Any], None]) -> None:
-    repeats = Repeats(lambda: True)
+    repeats = Repeats()
     stored, value = record(repeats, 1, [A, B])
     as_stored = json.dumps(stored)
     change(value)
     patch, _ = record(repeats, 2, [A, B, "new"])
 
-    replay = Repeats(lambda: True)
+    replay = Repeats()
     replay.restored("node", "graph/node", json.loads(as_stored))
     assert unpacked(replay.restored("node", "graph/node", patch)[0][1:]) == [A, B, "new"]
 
 
 @pytest.mark.parametrize(("value", "step"), [(["short"] * 50, 2), ([A], 1)])
 def test_a_small_write_or_one_of_the_same_step_is_stored_whole(value: object, step: int) -> None:
-    repeats = Repeats(lambda: True)
+    repeats = Repeats()
     record(repeats, 1, value)
     assert record(repeats, step, value)[0] == [["key", value]]
 
 
 def test_a_patch_without_its_base_is_an_error() -> None:
-    repeats = Repeats(lambda: True)
+    repeats = Repeats()
     record(repeats, 1, [A])
     patch, _ = record(repeats, 2, [A])
     with pytest.raises(DurableError, match="step 'graph/2/node' refers to"):
-        Repeats(lambda: True).restored("node", "graph/2/node", patch)
+        Repeats().restored("node", "graph/2/node", patch)

@@ -17,7 +17,7 @@ Tests: `test_repeated_state.py`.
 import hashlib
 import json
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import cast
 
@@ -27,8 +27,7 @@ from durable_core.errors import DurableError
 type Form = list[Form] | dict[str, Form] | str | float | None
 type Write = list[Form]  # the channel, and then what `packed` returns
 
-# The tag of a patch. A worker that cannot read patches raises an error for this unknown tag.
-_PATCH = "patch of an earlier write"
+_PATCH = "patch of an earlier write"  # the tag of a patch
 _LEAST_SAVED = 8_000  # characters; a write that repeats less is stored whole
 _LEAST_SHARED = 40  # characters; a reference to a shorter item alone would save nothing
 # In a list with this many items, even a short repeated item gets a reference, as more are likely to
@@ -50,13 +49,9 @@ class Repeats:
 
     A patch refers only to a write from an earlier step of LangGraph. Any replay has read that
     before, whereas the nodes of one step return in any order.
-
-    `may_patch` is asked only for a write that is worth a patch. It has to rule out older workers:
-    one that cannot read patches would raise an error, which the workflow may catch.
     """
 
-    def __init__(self, may_patch: Callable[[], bool]) -> None:
-        self._may_patch = may_patch
+    def __init__(self) -> None:
         # The forms of earlier writes, by digest. A patched form shares items with its base.
         self._forms: dict[str, list[Form]] = {}
         # The last large write, by channel and by node.
@@ -66,7 +61,7 @@ class Repeats:
 
     def for_subgraph(self) -> Repeats:
         """Returns the `Repeats` of a new subgraph, which can refer to this graph's writes."""
-        inner = Repeats(self._may_patch)
+        inner = Repeats()
         inner._forms = self._forms
         inner._bases.update((channel, dict(bases)) for channel, bases in self._bases.items())
         return inner
@@ -107,7 +102,7 @@ class Repeats:
             for digest, base in candidates.items()
         ]
         shortest = min(patches, key=_size_of)
-        if _size_of(form) - _size_of(shortest) < _LEAST_SAVED or not self._may_patch():
+        if _size_of(form) - _size_of(shortest) < _LEAST_SAVED:
             return write
         return [write[0], "exact", "", shortest]
 

@@ -24,10 +24,7 @@ def next_order_key(records: Mapping[str, object]) -> str:
 
 
 def _precedes_gap(order: object) -> bool:
-    """Returns whether an order record names an engine, after which one key number is skipped.
-
-    That gap in the numbers keeps the workers of 0.16 from running the workflow.
-    """
+    """Returns whether an order record names an engine, after which one key number is skipped."""
     match order:
         case {"order": [{"engine": int()}]}:
             return True

@@ -23,12 +23,10 @@ If the workflow function has a version above 1, the first record holds that, and
 
     "life:order:1": {"order": [{"engine": 2}], "version": 3}
 
-The order then begins at `life:order:3`. A release without versions stops reading at the gap. It
-takes this record for the last one, and so for the mark that `_engine_mark` describes, and leaves
-the run to other workers.
+The order then begins at `life:order:3`.
 
-Any other run keeps that release out with an *exclusion*, which is followed by such a gap too. It
-can have any number, and is no part of the order:
+A stored history may also have an *exclusion*, which is followed by such a gap too. It can have any
+number, and is no part of the order:
 
     "life:order:4": {"order": [{"engine": 2}], "excludes": "0.16"}
 
@@ -61,7 +59,7 @@ It says that the call has succeeded, and that a replay has reached all later cal
 """
 VERSION = f"{keys.ORDER}1"
 """The key that holds the version of the workflow function, if that is above 1."""
-EXCLUSION: dict[str, object] = {"order": [{"engine": 2}], "excludes": "0.16"}
+_EXCLUSION: dict[str, object] = {"order": [{"engine": 2}], "excludes": "0.16"}
 _GAP = f"{keys.ORDER}2"
 _BAR: dict[str, object] = {"order": [], "waiting": None}
 _INVALID = "it is not a valid record of the call order"
@@ -143,7 +141,7 @@ class StoredOrder:
             if stored == _BAR:
                 self.has_bar = True
                 continue
-            if stored == EXCLUSION:
+            if stored == _EXCLUSION:
                 self.offset += 2
                 self.marker_count += 1
                 continue
@@ -256,7 +254,7 @@ def order_keys(records: History) -> Iterator[str]:
 
 def _is_exclusion(records: History, key: str) -> bool:
     try:
-        return records[key] == EXCLUSION
+        return records[key] == _EXCLUSION
     except NotParsed:  # a codec error, which is reported when the order is replayed
         return False
 

@@ -9,7 +9,7 @@ from durable_flow.runtime.history import History
 from durable_flow.runtime.hooks import Hooks
 from durable_flow.runtime.run._run import Run, trusted_hooks
 
-__all__ = ["current_run", "exclude_old_workers", "history_of", "hooks_of", "is_recorded"]
+__all__ = ["current_run", "history_of", "hooks_of", "is_recorded"]
 
 
 def current_run() -> Run[Never] | None:
@@ -51,15 +51,6 @@ def history_of(run: Run[Never], /) -> History:
     workflow's calls must not depend on the records.
     """
     return run._records  # pyright: ignore[reportPrivateUsage]
-
-
-def exclude_old_workers(run: Run[Never], /) -> bool:
-    """Makes the workers of 0.16 leave a run to others, and returns whether that is stored yet.
-
-    Call it in a step function, before you return a result in a form that those workers would
-    misread. It does not wait for the store: as long as you get `False`, keep to the old form.
-    """
-    return run._pass.replay.order.log.exclude_old_workers()  # pyright: ignore[reportPrivateUsage]
 
 
 def is_recorded(run: Run[Never], key: str, /) -> bool:

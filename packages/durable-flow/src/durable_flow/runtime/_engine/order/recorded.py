@@ -11,7 +11,6 @@ from datetime import datetime
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime.history._order import (
     ENDS,
-    EXCLUSION,
     Entry,
     Event,
     StoredOrder,
@@ -53,7 +52,6 @@ class OrderLog:
         self._marker_count = stored.marker_count  # the highest number that an order record has used
         self._offset = stored.offset
         self._has_bar = stored.has_bar
-        self._is_exclusion_due = False
         self._unsent: list[object] = []
         self._changes = 0  # how many changes this pass has made to the order
         # How many changes must be recorded before the next step function runs.
@@ -287,22 +285,12 @@ class OrderLog:
         Branches that ask at the same time share one write.
         """
         required = self.required
-        while self.saved < required or self._is_exclusion_due:
+        while self.saved < required:
             await asyncio.shield(self._writing(required))
 
     def save_soon(self) -> None:
         """Starts to record the changes, without waiting."""
         _ = self._writing(self._changes)
-
-    def exclude_old_workers(self) -> bool:
-        """Returns whether the history has the record that makes older workers refuse it.
-
-        If not, starts to write that record.
-        """
-        if not self._offset:
-            self._is_exclusion_due = True
-            _ = self._writing(0)
-        return self._offset > 0
 
     def _writing(self, changes: int) -> asyncio.Task[None]:
         """Returns the task that records at least so many changes, started if needed.
@@ -325,10 +313,7 @@ class OrderLog:
         return writer
 
     async def _write(self) -> None:
-        while self.saved < self._wanted or self._is_exclusion_due:
-            if self._is_exclusion_due:
-                await self._write_exclusion()
-                continue
+        while self.saved < self._wanted:
             changes = self._changes
             order = [one.as_change() if isinstance(one, Ticks) else one for one in self._unsent]
             marker: dict[str, object] = {"order": order, **self._take_open_calls()}
@@ -338,12 +323,6 @@ class OrderLog:
             await self._records.note(order_key(self._marker_count + 1), marker)
             self._marker_count += 1
             self.saved = changes
-
-    async def _write_exclusion(self) -> None:
-        await self._records.note(order_key(self._marker_count + 1), EXCLUSION)
-        self._marker_count += 2  # one number for the record, and one that is left unused after it
-        self._offset += 2
-        self._is_exclusion_due = False
 
     def _take_open_calls(self) -> dict[str, list[str]]:
         """Returns the fields that list the open calls in the next order record."""
