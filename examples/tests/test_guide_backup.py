@@ -114,7 +114,7 @@ def check_of_the_guide(folder):
 
 
 def test_the_backup_and_the_check_keep_the_log_of_a_process_without_locks(tmp_path, monkeypatch):
-    """As "Upgrading" advises them, beside a process that has archived its folder."""
+    """As the page shows them, beside a process that has archived its folder."""
     monkeypatch.chdir(tmp_path)
     with BlockingClient(tmp_path / "shop.db") as client:
         client.start("order/before", None)

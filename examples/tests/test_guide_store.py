@@ -116,16 +116,6 @@ def test_the_vendored_suite_also_runs_where_it_is_installed(project):
     assert_passes(project, Path(sys.executable).parent, test, "CKP_LOAD_EMPTY")
 
 
-def test_whole_packages_that_are_copied_by_hand_run_too(project, only_pytest):
-    """Releases up to 0.12 taught this."""
-    project.with_name("durable").symlink_to(ROOT)
-    script = """
-    mkdir vendor
-    cp -r ../durable/packages/durable-{core,split,conformance}/src/* vendor/
-    PYTHONPATH=vendor pytest -q -p durable_conformance.plugin"""
-    assert_passes(project, only_pytest, script, "LOAD_SHARED")
-
-
 def test_the_opener_of_the_page_passes_on_each_option(project):
     harness = "test_folder_store.py:FolderHarness"
     done = run(project, "python", "-m", "durable_conformance", harness, "--only", "ANY-OPENER")

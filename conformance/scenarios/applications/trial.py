@@ -29,10 +29,8 @@ from durable_flow.runtime import Worker, WorkflowCache, cancel, result, revive, 
 _RETRY = Retry(first=timedelta(seconds=10), attempts=4)
 _CACHE = WorkflowCache(min_records=0, max_idle=1000 * DAY)
 _LOOK = 0.7  # seconds between two looks at whether all workflows wait
-# By text, because `comparison` runs this module under a release that has no `held_at`.
-_HELD = " is held at "
-_HELD_IN_0_16 = "HandlerLeft"
-_REFUSAL = re.compile(f"CancellationRefused|HistoryLeft|{_HELD_IN_0_16}")  # of an unpatched step
+_HELD = " is held at "  # in a worker's warning
+_REFUSAL = re.compile("CancellationRefused|HistoryLeft")  # of an unpatched step
 _MOST_LOOKS = 2_000
 
 
@@ -137,8 +135,7 @@ class Trial(logging.Handler):
         for one in stopped:
             self.world.patched_out.add(one.workflow)
             if one.state == "failed":
-                needs_force = one.workflow != self._id or _HELD_IN_0_16 in one.reason
-                await revive(self._client, one.workflow, force=needs_force)
+                await revive(self._client, one.workflow, force=one.workflow != self._id)
             else:
                 await self._client.scheduler.make_due(one.workflow)
         return bool(stopped)

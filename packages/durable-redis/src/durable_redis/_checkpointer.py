@@ -27,7 +27,6 @@ from durable_core.contract import (
     Streams,
     Written,
 )
-from durable_core.errors import EffectTorn as EffectTorn  # releases had the name here
 from durable_core.errors import Fenced, NotEncodable, NotParsed
 from durable_core.keys import (
     INBOX,

@@ -190,8 +190,7 @@ class Inbox:
 
 def _decode(line: bytes) -> Message:
     fields = json.loads(line)
-    # A line without a kind is a `Report`, as an older release sends it.
-    kind = fields.pop("kind", "Report")
+    kind = fields.pop("kind")
     message: Message = _KINDS[kind](**fields)
     return message
 
