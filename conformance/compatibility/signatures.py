@@ -3,45 +3,28 @@
 from __future__ import annotations
 
 import ast
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import NamedTuple
 
 import griffe
 
 from conformance.repository.public_names import Reference, Source
 
 # These admit later cores, so what they take from core has to stay.
-STORES = ("sqlite", "postgres", "redis", "split")
-LIBRARIES = ("conformance", "ai")
+PINNED = ("sqlite", "postgres", "redis", "split", "conformance", "ai")
 
 
-class Promise(NamedTuple):
-    """The dotted path of a name in a release, and the one under which a program finds it now."""
-
-    released: str
-    current: str
-
-
-def documented_names(release: Reference, upgrade: Callable[[str], str] = str) -> set[Promise]:
-    """Returns the names in a release's reference, whose import statements get an upgrade step."""
+def documented_names(release: Reference) -> set[str]:
+    """Returns the dotted paths of the names in a release's reference."""
     places = set(release.documented())
     # A class without a page promises nothing, not even what it inherits from one that has a page.
-    places = {place for place in places if _owner(place) in places}
-    promises: set[Promise] = set()
-    for place in places:
-        module, _, name = place.partition(":")
-        _, moved, _ = upgrade(f"from {module} import").split()
-        promises.add(Promise(f"{module}.{name}".rstrip("."), f"{moved}.{name}".rstrip(".")))
-    return promises
+    return {place.replace(":", ".").rstrip(".") for place in places if _owner(place) in places}
 
 
-def pinned_names(tree: Path, packages: Iterable[str]) -> set[Promise]:
-    """Returns the names that these packages of a release take from core."""
-    files = (
-        file for name in packages for file in tree.glob(f"packages/durable-{name}/src/**/*.py")
-    )
-    return {Promise(name, name) for file in files for name in _taken_from_core(file)}
+def pinned_names(tree: Path) -> set[str]:
+    """Returns the names that the `PINNED` packages of a release take from core."""
+    files = (file for name in PINNED for file in tree.glob(f"packages/durable-{name}/src/**/*.py"))
+    return {name for file in files for name in _taken_from_core(file)}
 
 
 def _owner(place: str) -> str:
@@ -68,10 +51,10 @@ def _taken_from_core(file: Path) -> Iterator[str]:
                 pass
 
 
-def breaks(promises: Iterable[Promise], release: Source, current: Source) -> Iterator[str]:
+def breaks(names: Iterable[str], release: Source, current: Source) -> Iterator[str]:
     """Yields `name: what has happened to it` for each change that can break a program."""
-    for name, moved in sorted(promises):
-        old, new = _find(release, name), _find(current, moved)
+    for name in sorted(names):
+        old, new = _find(release, name), _find(current, name)
         if old is None:
             continue
         if new is None:

@@ -18,7 +18,6 @@ STUCK = [0, 1, 2, 3, 6, 9]  # the first of each group, and more of the first gro
 # Signals the given sellers, and runs what is due. Prints who begins and ends, and any result.
 PROGRAM = f"""
 import asyncio, sys
-import conformance  # for the imports of the runtime under a release
 from durable_flow.runtime import Worker, open, result, signal, start, workflows
 
 async def note(event: str, seller: int) -> None:

@@ -13,7 +13,6 @@ pytestmark = [each_supported, pytest.mark.slow]
 # Takes its actions in order. Prints each effect, and then the result or why there is none.
 PROGRAM = """
 import asyncio, sys
-import conformance  # for the imports of the runtime under a release
 from durable_flow.runtime import Worker, open, result, revive, signal, start, status
 
 async def do(effect: str) -> None:

@@ -1,4 +1,4 @@
-"""A worker of a release without `version=` beside this code, which has two versions."""
+"""A worker of a supported release with one version of a workflow, beside this code with two."""
 
 import subprocess
 import sys
@@ -13,7 +13,6 @@ pytestmark = [each_supported, pytest.mark.slow]
 # Takes its actions in order. Prints each effect, and then the result or the state.
 PROGRAM = """
 import asyncio, sys
-import conformance  # for the imports of the runtime under a release
 from durable_core import Cancelled
 from durable_flow import workflow
 from durable_flow.runtime import Worker, cancel, open, result, signal, start, status

@@ -9,33 +9,15 @@ import pytest
 from conformance.compatibility import interfaces
 from conformance.compatibility.cases import each_supported
 from conformance.compatibility.releases import ROOT
-from conformance.compatibility.signatures import (
-    LIBRARIES,
-    STORES,
-    breaks,
-    documented_names,
-    pinned_names,
-)
-from conformance.compatibility.upgrade_step import needs_step, upgrade
+from conformance.compatibility.signatures import breaks, documented_names, pinned_names
 from conformance.repository.public_names import Reference, Source
 
-# The default was `False`. A call without the option is now held if it abandons its child.
-CANCELLABLE = [
-    f"{module}.Run.{method}: parameter default was changed (cancellable)"
-    for module in ("durable_core", "durable_core.run", "durable_flow")
-    for method in ("child", "children")
-]
-# It is still 20, and has a type of its own so that `give_up_after` can tell that it was left out.
-ATTEMPTS = [
-    f"{module}.Retry: parameter default was changed (attempts)"
-    for module in ("durable_core", "durable_core.worker", "durable_flow")
-]
-# The module only imported this package, which is still `durable_conformance.servers`.
-STRAY_IMPORT = ["durable_conformance.proxy.servers: is gone"]
-# By the release that they concern. A break has an upgrade step in the changelog.
-ACCEPTED = {"0.16.0.dev0": sorted(CANCELLABLE + ATTEMPTS + STRAY_IMPORT)}
-# Only flow's own worker has read this entry point.
-UNDOCUMENTED_AND_GONE = {"durable-flow durable.bodies schedule"}
+# It kept workers away that can no longer share a store with this code.
+EXCLUSION = ["durable_flow.runtime.run.current.exclude_old_workers: is gone"]
+# By the release that they concern. A break has an upgrade step.
+ACCEPTED = {"0.17.0.dev0": sorted(EXCLUSION)}
+# Commands and options, each with all that is below it. They were an alias, and had no effect.
+REMOVED = {"0.17.0.dev0": ["durable revive", "durable retry --safe"]}
 
 
 @pytest.mark.slow
@@ -43,12 +25,8 @@ UNDOCUMENTED_AND_GONE = {"durable-flow durable.bodies schedule"}
 def test_the_promised_names_keep_their_signatures(checkout, release):
     released = checkout(release)
     reference = Reference(released.tree)
-    if needs_step(released):
-        names = documented_names(reference, upgrade) | pinned_names(released.tree, STORES)
-    else:
-        names = documented_names(reference) | pinned_names(released.tree, STORES + LIBRARIES)
-    unmoved = {name.released for name in names if name.current == name.released}
-    assert {"durable_flow.Run.step", "durable_core.contract.Checkpointer.record"} <= unmoved
+    names = documented_names(reference) | pinned_names(released.tree)
+    assert {"durable_flow.Run.step", "durable_core.contract.Checkpointer.record"} <= names
     assert list(breaks(names, reference.source, Source(ROOT))) == ACCEPTED.get(release.version, [])
 
 
@@ -63,7 +41,9 @@ def test_no_command_flag_route_or_extra_is_gone(checkout, release):
     released = checkout(release)
     before = listed(released.tree, released.environment())
     assert {"durable list --json", "durable worker --processes", "console /overview"} <= before
-    assert before - listed(ROOT, os.environ) <= UNDOCUMENTED_AND_GONE
+    removed = tuple(f"{one} " for one in REMOVED.get(release.version, []))
+    accepted = {one for one in before if f"{one} ".startswith(removed)}
+    assert before - listed(ROOT, os.environ) == accepted
 
 
 SHOP = '''
@@ -115,6 +95,6 @@ def test_what_counts_as_a_break(tmp_path, old, new, expected):
     before = tree_with(tmp_path / "before", SHOP)
     after = tree_with(tmp_path / "after", SHOP.replace(old, new))
     release = Reference(before)
-    names = documented_names(release) | pinned_names(before, STORES)
+    names = documented_names(release) | pinned_names(before)
     found = list(breaks(names, release.source, Source(after)))
     assert found == ([f"durable_core.{expected}"] if expected else [])
