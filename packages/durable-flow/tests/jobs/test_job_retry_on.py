@@ -7,7 +7,7 @@ import pytest
 
 from durable_conformance.testing import crash_everywhere
 from durable_core import Failed, Retry, StepFailed
-from durable_flow import workflow
+from durable_flow import checkpoint, last_checkpoint, workflow
 from durable_flow.blocking import BlockingRun
 
 ON_OS = Retry(attempts=5, on=(OSError,))
@@ -27,6 +27,25 @@ def test_a_job_is_retried_until_another_exception_comes(either):
         assert isinstance(handle.result(), Failed)
         assert "bad file" in handle.result().reason
     assert len(errors) == 1
+
+
+def test_a_checkpoint_of_another_type_uses_up_the_attempts_of_a_job(bench):
+    """RUN-CHECKPOINT-TYPE"""
+    calls = []
+
+    @bench.declare(retry=Retry(attempts=4))
+    def export():
+        calls.append(None)
+        if len(calls) == 1:
+            checkpoint("page 7")
+            raise ConnectionError
+        last_checkpoint(int, 0)
+
+    handle = export.delay()
+    for _ in range(4):
+        bench.settle(export, after=timedelta(hours=1))
+    assert "NotParsed" in handle.result().reason
+    assert len(calls) == 4
 
 
 class Hourly(Retry):

@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from dataclasses import dataclass
 from datetime import timedelta
 
 import pytest
@@ -9,6 +10,7 @@ from shop import HOUR, SECOND, Shop
 
 from durable_conformance.testing import crash_everywhere, replay
 from durable_core import Cancelled, Failed, Finished, Retry
+from durable_flow import workflow
 from durable_flow.runtime import (
     Run,
     Worker,
@@ -18,6 +20,7 @@ from durable_flow.runtime import (
     last_checkpoint,
     raise_if_cancelled,
     start,
+    status,
 )
 from durable_flow.runtime.history import checkpoint_count
 
@@ -155,6 +158,37 @@ async def test_a_checkpoint_that_was_too_soon_is_stored_while_the_step_runs():
     await start(shop.store, "w")
     await shop.settle(body)
     assert await shop.result("w") == Finished(None)
+
+
+@dataclass
+class Progress:
+    rows: int
+
+
+async def test_a_checkpoint_of_another_type_is_retried_until_the_code_accepts_it():
+    """RUN-CHECKPOINT-TYPE"""
+    shop = Shop()
+    wanted = int
+
+    async def copy() -> int:
+        if rows := last_checkpoint(wanted, 0):
+            return rows
+        await checkpoint(7)
+        raise ConnectionError
+
+    @workflow(retry=Retry.forever())
+    async def export(run: Run) -> int:
+        return await run.step("copy", copy)
+
+    await export.start(shop.store, 1)
+    for wanted in int, Progress, Progress:  # noqa: B007 - `copy` reads it
+        shop.clock.advance(HOUR)
+        await Worker(shop.store, retry=Retry(attempts=1)).settle([export])
+    assert "accept the old one too" in (await status(shop.store, "export/1")).reason
+    wanted = Progress | int
+    shop.clock.advance(HOUR)
+    await Worker(shop.store).settle([export])
+    assert await shop.result("export/1") == Finished(7)
 
 
 async def test_a_deploy_loses_no_checkpoint():

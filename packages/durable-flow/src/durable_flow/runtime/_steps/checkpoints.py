@@ -5,6 +5,8 @@
     writes grows from a tenth of a second by a fiftieth each time, and an early checkpoint waits for
     the next write or for the end of the attempt. So a step that checkpoints continuously for a year
     has fewer than a thousand records, and a crash loses about a fiftieth of the step's time.
+[RUN-CHECKPOINT-TYPE] If `last_checkpoint` cannot parse the checkpoint, its `NotParsed` counts for
+    the `retry=` of the step or the job, like an exception of the step function.
 """
 
 import asyncio

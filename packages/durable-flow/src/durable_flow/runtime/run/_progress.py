@@ -15,7 +15,7 @@ from durable_core.codec import as_sent
 from durable_core.contract import SingleWriter, offers
 from durable_core.engines.stores import django_transaction
 from durable_core.engines.values import copy_of
-from durable_core.errors import Misconfigured
+from durable_core.errors import Misconfigured, NotParsed
 from durable_core.parsing import Parser, check_parser, parsed
 from durable_flow.runtime import history
 from durable_flow.runtime._functions.step_transaction import transaction_of
@@ -148,7 +148,8 @@ def last_checkpoint(returns: Parser[object], /, default: object = None) -> objec
         default: The value to return if there is no checkpoint.
 
     Raises:
-        NotParsed: The checkpoint does not fit `returns`.
+        NotParsed: The checkpoint does not fit `returns`. That counts as a failed attempt. If you
+            change the type, accept the old one too, as in `Progress | int`.
         Misconfigured: The workflow function calls it, outside a step.
 
     Example:
@@ -169,7 +170,11 @@ def last_checkpoint(returns: Parser[object], /, default: object = None) -> objec
     watch_writes()
     if (writer := step.checkpoints) is not None:
         return parsed(workflow, key, returns, copy_of(writer.latest))
-    return parsed(workflow, key, returns, notes[key]) if count else default
+    try:
+        return parsed(workflow, key, returns, notes[key]) if count else default
+    except NotParsed as error:
+        error.advice = "If you have changed its type, let `last_checkpoint` accept the old one too"
+        raise
 
 
 def raise_if_cancelled() -> None:
