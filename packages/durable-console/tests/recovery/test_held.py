@@ -13,7 +13,7 @@ import durable_core
 from asking import ask
 from durable_console._store_gauges import StoreGauges
 from durable_flow import entity
-from durable_flow.runtime import revive, start_many, status
+from durable_flow.runtime import Worker, revive, start_many, status
 
 WAYS_ON = ("Roll back", "run.patched", "durable retry order/1 --force")
 HOUR = timedelta(hours=1)
@@ -84,6 +84,42 @@ async def test_json_has_the_error_and_the_call(operator):
     assert shown["held"] == fields
     kinds = [action["kind"] for action in shown["recovery"]["actions"]]
     assert kinds == ["deploy", "deploy", "force", "retry"]
+
+
+async def test_a_patch_that_is_deployed_again_needs_a_new_name(desk, operator):
+    done = []
+    patch = "new bank"
+
+    async def pay() -> str:
+        if not done:
+            raise ConnectionError
+        done.append("pay")
+        return "paid"
+
+    async def old(run):
+        await run.step("charge", done.append, "charge", returns=object)
+        await run.awaiting("packed", bool)
+
+    async def new(run):
+        if not await run.patched(patch):
+            return await old(run)
+        await run.step("pay", pay)
+        await run.awaiting("packed", bool)
+
+    async def work(order):
+        await desk.store.scheduler.make_due("order/1")
+        await Worker(desk.store).settle({"order": order})
+
+    await start_many(desk.store, {"order/1": None})
+    for order in new, old, new:
+        await work(order)
+    shown = await operator.cli("show order/1")
+    assert "Give the patch a new name" in shown
+    assert "behind `run.patched`" not in shown
+    patch = "new bank 2"
+    await durable_core.signal(desk.store, "order/1", "packed", True)
+    await work(new)
+    assert (await operator.state("order/1"), done) == ("finished", ["charge"])
 
 
 async def test_a_plain_retry_only_tries_it_again(operator, held):

@@ -547,17 +547,27 @@ class HistoryLeft(Held):
     Attributes:
         key: The recorded call that lies ahead.
         action: What the workflow was about to do.
+        is_after_rollback: Whether a patch leads to a step that was tried before `key` ran.
     """
 
-    # Clauses: [RUN-HISTORY]
+    # Clauses: [RUN-HISTORY] [RUN-HISTORY-OVERTAKEN]
 
     action: str
+    is_after_rollback: bool = False
 
-    _text = (
-        "workflow {workflow!r} is held at {key!r}: that call is recorded, but the replay was about "
-        "to {action} without it. Roll back, put the change behind `run.patched`, or go on without "
-        "that call with `durable retry --force`"
-    )
+    def __str__(self) -> str:
+        held = f"workflow {self.workflow!r} is held at {self.key!r}"
+        if self.is_after_rollback:
+            return (
+                f"{held}: that call has run after a rollback, but a patch still leads the replay "
+                f"to {self.action} without it. Give that patch a new name, and check the "
+                "other workflows with `durable replay`"
+            )
+        return (
+            f"{held}: that call is recorded, but the replay was about to {self.action} without "
+            "it. Roll back, put the change behind `run.patched`, or go on without that call with "
+            "`durable retry --force`"
+        )
 
 
 class ChildAbandoned(Held):

@@ -129,7 +129,8 @@ async def test_it_fails_with_the_advice_and_no_handler_acts(shop, program):
     assert failed.reason.startswith("NeedsFlow: workflow 'order/1'")
     assert "install durable-flow" in failed.reason
     assert "import from `durable_flow.runtime`" in failed.reason
-    assert (shop.done, list(await shop.records())) == ([], ["input"])
+    recorded = [key for key in await shop.records() if not key.startswith("life:backoff:tried:")]
+    assert (shop.done, recorded) == ([], ["input"])
 
 
 async def test_twin_a_timeout_may_end_before_the_next_call(shop):

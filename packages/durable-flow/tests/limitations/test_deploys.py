@@ -85,11 +85,14 @@ async def test_twin_a_patch_extends_a_waiting_cleanup(shop, deploy_during_cleanu
     assert (shop.log, caplog.messages) == (["rent", "audit", "give back"], [])
 
 
-async def test_twin_a_patch_above_the_try_repairs_a_failed_cleanup(shop):
+async def test_a_failed_cleanup_is_repaired_in_its_function_and_not_by_a_patch(shop):
+    """RUN-PATCHED-BEGUN"""
     is_deployed = False
 
     async def old_bank() -> None:
-        raise ConnectionError("closed")
+        if not is_deployed:
+            raise ConnectionError("closed")
+        await shop.note("refund")
 
     @workflow
     async def rental(run):
@@ -98,7 +101,7 @@ async def test_twin_a_patch_above_the_try_repairs_a_failed_cleanup(shop):
             await run.awaiting("done", bool)
         except Cancelled:
             if has_new_bank:
-                await run.step("transfer", shop.note, "refund")
+                await run.step("transfer", shop.note, "transfer")
             else:
                 await run.step("refund", old_bank)
             raise

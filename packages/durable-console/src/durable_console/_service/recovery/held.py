@@ -27,6 +27,8 @@ def describe(held: HeldAt) -> str:
 
 def changes_of_code(held: HeldAt) -> list[str]:
     """Returns each change that lets a workflow go on, as a sentence without its period."""
+    if held.is_after_rollback:
+        return [f"It has run {held.call!r} after a rollback. Give the patch a new name"]
     if held.may_force:
         return ["Roll back the deploy", "Or put the change behind `run.patched`"]
     if held.error is ChildAbandoned:

@@ -190,8 +190,8 @@ class Names:
         self._reserved[key] = (freed, what, given, place if freed else None)
         if self._calls.sagas is not None:
             self._calls.sagas.enter_call(key, is_protectable=is_protectable)
-        if self._required.held:
-            self._required.wake_held()
+        if self._required.held or self._calls.state.is_over:
+            self._required.reach(key)
 
         # 5. A recorded exception. An earlier pass raised it here, so it outranks `Cancelled`.
         if (

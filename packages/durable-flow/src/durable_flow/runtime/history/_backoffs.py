@@ -8,7 +8,7 @@
 | `life:backoff:postponed:<n>` | `None` | the worker, if a wakeup waits out that `Throttle` |
 | `life:backoff:woken:<n>` | `None` | an operator's `retry` or `wake`, after so many records |
 
-A fork copies none of them.
+The notes of `durable_core.history._traces` share the prefix. A fork copies none of them.
 """
 
 from collections.abc import Mapping

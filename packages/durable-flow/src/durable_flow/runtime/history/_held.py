@@ -17,6 +17,7 @@ from durable_flow.runtime.history._quoted import QUOTED
 
 _ERRORS = {error.__name__: error for error in (HistoryLeft, ChildAbandoned, LateStep)}
 _HELD = re.compile(rf"({'|'.join(_ERRORS)}): workflow (?:{QUOTED}) is held at ({QUOTED}): ")
+_AFTER_ROLLBACK = "that call has run after a rollback"
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +26,7 @@ class HeldAt:
 
     error: type[Held]
     call: str
+    is_after_rollback: bool = False  # as in `HistoryLeft`
 
     @property
     def may_force(self) -> bool:
@@ -37,4 +39,5 @@ def held_at(listed: Listed) -> HeldAt | None:
     found = _HELD.match(listed.reason or "")
     if found is None or listed.state in ("failed", "finished"):
         return None
-    return HeldAt(_ERRORS[found[1]], ast.literal_eval(found[2]))
+    is_after_rollback = found.string.startswith(_AFTER_ROLLBACK, found.end())
+    return HeldAt(_ERRORS[found[1]], ast.literal_eval(found[2]), is_after_rollback)

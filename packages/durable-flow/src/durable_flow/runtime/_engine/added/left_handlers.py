@@ -19,23 +19,24 @@ replay reach them. Tests: `test_left_handlers.py`.
     child of the task's creator gets that marker too, in a handler or not.
 """
 
-from durable_core.engines.records import FORCED, IN_HANDLER
+from durable_core.engines.records import IN_HANDLER, guarding_keys
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime.history._sagas import BLOCKED
 
 
 def marked_calls(records: Records) -> list[str]:
-    """Returns the calls begun in the handlers of possible bugs, since the last forced retry.
+    """Returns the calls begun in the handlers of possible bugs, unless a force excuses them.
 
     A call inside a step is left out, because no replay has to reach it.
     Test: `test_twin_a_handler_inside_a_step_function_survives_a_crash`.
 
     So is the step of a blocked saga, which compensates for nothing. [RUN-SAGA-BLOCKED]
     """
-    marked: list[str] = []
-    for key in records.loaded_without_backlog:
-        if key.startswith(FORCED):
-            marked.clear()
-        elif key.startswith(IN_HANDLER) and not records[key] and key != IN_HANDLER + BLOCKED:
-            marked.append(key.removeprefix(IN_HANDLER))
-    return marked
+    searched = records.loaded_without_backlog
+    if records.was_forced:
+        searched = list(guarding_keys(records, list(searched)))[::-1]
+    return [
+        key.removeprefix(IN_HANDLER)
+        for key in searched
+        if key.startswith(IN_HANDLER) and not records[key] and key != IN_HANDLER + BLOCKED
+    ]

@@ -13,6 +13,7 @@ from datetime import datetime
 from typing import Never
 
 from durable_core.contract import Wait
+from durable_core.engines.records import note_traces
 from durable_core.errors import Fenced
 from durable_core.keys import CANCEL, FAILED_SINCE_CANCEL
 from durable_flow.runtime._engine.cancellation.cleanups import record_failed_cleanup
@@ -186,6 +187,13 @@ class WorkerPass[E = Never](ActivePass[E]):
     async def record_answer_positions(self, *, has_failed: bool) -> None:
         """Records, for forks, which calls precede each wait whose answer was stored early."""
         await self.early.record_positions(self.replay.called, has_failed=has_failed)
+
+    async def note_traces(self, *, is_paused: bool) -> None:
+        """Notes what a later deploy must not leave out. [RUN-PATCHED-BEGUN] [RUN-HISTORY-FORCED]"""
+        records = self.records
+        made = self.replay.required.made_since_force()
+        token = records.claim.holder.token
+        await note_traces(records.note, records, token, records.begun, made, is_paused=is_paused)
 
     async def record_read_answers(self) -> None:
         """Records which answers the workflow has read, when a pass ends before the workflow."""
