@@ -298,3 +298,33 @@ async def main():
 asyncio.run(main())
 """
     assert run_program(program) == ["retrying"]  # left to a worker that has the entity
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mode", ["normal", "all"])
+def test_a_worker_in_code_checks_the_step_context_without_the_command(run_program, mode):
+    """RUN-CONTEXT-COVERED: in the other tests, the command's modules are loaded."""
+    program = f"""
+import sys
+sys.set_lazy_imports({mode!r})
+import asyncio, contextlib, durable_flow
+
+client = durable_flow.BlockingClient(
+    "sqlite:///store.db", carry=dict, step_context=contextlib.nullcontext
+)
+
+@client.job
+def mail(): ...
+
+async def order(run): ...
+
+async def main():
+    async with durable_flow.open("sqlite:///store.db") as store:
+        try:
+            await durable_flow.Worker(store).settle([mail, order])
+        except durable_flow.DurableError as error:
+            print(error)
+
+asyncio.run(main())
+"""
+    assert "steps of order would run without their context" in " ".join(run_program(program))
