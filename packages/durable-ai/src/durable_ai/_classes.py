@@ -1,14 +1,16 @@
 """Which classes hold data, and how to read and make their instances without running their code.
 
 A record names a class, but nothing is imported or called because of that: the class must be loaded
-already, and hold data.
+already, or in a package that the application imports with `lazy`, and must hold data.
 """
 
 import dataclasses
 import sys
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from enum import Enum
 from functools import lru_cache
+from importlib import import_module
 from types import MemberDescriptorType, SimpleNamespace
 from typing import Any, cast  # noqa: TID251 # a class that a record names can be any
 
@@ -101,10 +103,21 @@ def find_class(name: str) -> type[Any]:
     raise UnknownClass(name)
 
 
+def find_module(name: str) -> object:
+    """Returns a module, or `None`. Performs the pending lazy imports of its package if need be."""
+    package = name.partition(".")[0]
+    pending = [] if name in sys.modules else sorted(sys.lazy_modules)
+    for one in [name] if name in pending else pending:
+        if one.partition(".")[0] == package and name not in sys.modules:
+            with suppress(Exception):  # a lazy name may be an attribute, and not a module
+                import_module(one)
+    return sys.modules.get(name)
+
+
 def _loaded_classes(name: str) -> Iterator[type[Any]]:
     """Yields the loaded classes that may have this name, the most likely one first."""
     module, _, qualified = name.partition(":")
-    found: object = sys.modules.get(module)
+    found: object = find_module(module)
     for part in qualified.split("."):
         found = getattr(found, "__dict__", {}).get(part)
     if isinstance(found, type):

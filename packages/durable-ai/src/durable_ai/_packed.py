@@ -5,7 +5,6 @@ LangGraph's own form turns a tuple into a list, and a time zone into an offset. 
 the exact form beside it.
 """
 
-import sys
 from base64 import b64decode, b64encode
 from collections import deque
 from collections.abc import Callable
@@ -20,7 +19,7 @@ from langgraph.checkpoint.serde.base import SerializerProtocol
 from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
 from langgraph.types import Send
 
-from durable_ai._classes import UnknownClass, is_data, is_named_tuple
+from durable_ai._classes import UnknownClass, find_module, is_data, is_named_tuple
 from durable_ai._exact import Forms, NoExactForm, is_plain
 
 _NAME_A_CLASS = (
@@ -72,9 +71,9 @@ def _holds_data(module: str, name: str) -> bool:
 
     For any other class, the serializer returns the stored fields instead of an instance.
     """
-    if module not in sys.modules:
+    if (found := find_module(module)) is None:
         raise UnknownClass(f"{module}:{name}")
-    kind = vars(sys.modules[module]).get(name)
+    kind = vars(found).get(name)
     if not isinstance(kind, type):
         return False
     if (

@@ -237,6 +237,21 @@ def test_a_record_can_neither_import_a_module_nor_call_a_function(tmp_path) -> N
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.parametrize("module", ["quotes_exact", "quotes_packed"])
+def test_a_record_finds_a_class_that_the_application_imports_lazily(tmp_path, monkeypatch, module):
+    source = "import enum\nclass Size(enum.Enum):\n    LARGE = 2"
+    (tmp_path / f"{module}.py").write_text(source)
+    monkeypatch.syspath_prepend(tmp_path)
+    exec(f"lazy from {module} import Size", {"__name__": "shop"})
+    assert module not in sys.modules
+    if module == "quotes_exact":
+        size = value_of(["enum", f"{module}:Size", 2])
+    else:
+        member = ormsgpack.Ext(0, ormsgpack.packb([module, "Size", 2]))
+        size = unpacked(["msgpack", b64encode(ormsgpack.packb(member)).decode()])
+    assert size.name == "LARGE"
+
+
 def test_a_record_finds_a_class_that_has_moved_from_core_to_the_runtime() -> None:
     cache = WorkflowCache()
     tag, _, attributes = form_of(cache)

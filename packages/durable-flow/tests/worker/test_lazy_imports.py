@@ -1,6 +1,7 @@
 """On Python 3.15 a module's namespace has placeholders for what it imports lazily."""
 
 import importlib
+import subprocess
 import sys
 
 import pytest
@@ -118,3 +119,17 @@ async def test_annotations_and_decorators_may_use_lazy_names(write, future):
     await start(store, "report/1", {"customer": f"{1:032}"})
     await Worker(store).settle([report])
     assert await report.result(store, 1) == Finished(2)
+
+
+COVERED = """
+from durable_flow.worker._databases import covering_sqlalchemy
+lazy from sqlalchemy import create_engine
+
+with covering_sqlalchemy():
+    print(len(create_engine("sqlite://").dialect.dispatch.do_execute))
+"""
+
+
+@pytest.mark.slow
+def test_steps_wait_for_a_database_of_a_sqlalchemy_that_is_imported_lazily():
+    assert subprocess.check_output([sys.executable, "-c", COVERED], text=True, timeout=120) == "1\n"

@@ -1,6 +1,7 @@
 """How an engine reads declared types, and checks a value against them."""
 
 lazy from durable_core._introspection.compiled import is_compiled as is_compiled
+lazy from durable_core._introspection.lazy_imports import import_if_postponed as import_if_postponed
 lazy from durable_core._values.aliases import computed_keys as computed_keys
 lazy from durable_core._values.aliases import config_of as config_of
 lazy from durable_core._values.aliases import input_paths as input_paths

@@ -5,12 +5,14 @@ from collections.abc import Generator
 from contextlib import ExitStack, contextmanager
 from importlib import import_module
 
+from durable_core.engines.values import import_if_postponed
 from durable_flow._bridge.contention import waiting_for_databases
 
 
 @contextmanager
 def covering_sqlalchemy() -> Generator[None]:
     """Makes steps wait for a busy database, if the application has imported SQLAlchemy 2."""
+    import_if_postponed("sqlalchemy")
     with ExitStack() as stack:
         version = getattr(sys.modules.get("sqlalchemy"), "__version__", "1.")
         if not version.startswith("1."):  # the integration needs 2.0
