@@ -196,6 +196,14 @@ def test_so_is_one_whose_annotation_has_the_dependency(annotation):
         console(MemoryDurable(), admit=admit)
 
 
+def test_an_unknown_name_hides_no_dependency_beside_it():
+    def admit(user: "User") -> "OnlyForTypeCheckers":  # noqa: F821
+        return user is not None
+
+    with pytest.raises(TypeError, match="does not fill in its parameter 'user'"):
+        console(MemoryDurable(), admit=admit)
+
+
 async def has_token(request, scheme=HTTPBearer()):  # noqa: B008
     return (await scheme(request)).credentials == "secret"
 

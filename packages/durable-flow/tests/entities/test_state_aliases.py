@@ -1,6 +1,6 @@
 """A `type` alias of a state's class means the same as that class."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Annotated, TypedDict
 
 import pytest
@@ -94,3 +94,33 @@ async def test_a_renamed_key_is_noticed_behind_an_alias(later):
     await bench.ask(before, "ada", 3, once="first")
     with pytest.raises(Misconfigured, match="cents"):
         await after.state(bench.store, "ada")
+
+
+@dataclass
+class Cart:
+    lines = []  # noqa: RUF012 - the mistake
+    count: int = 0
+
+
+@dataclass
+class Customer:
+    cart: Cart = field(default_factory=Cart)
+    credit: Decimal | None = None
+
+
+@dataclass
+class Tagged[T]:
+    tag: T | None = None
+    cart: Cart = field(default_factory=Cart)
+
+
+@pytest.mark.parametrize("kind", [Customer, Tagged[int]])
+async def test_a_shared_list_is_found_beside_what_only_the_type_checker_imports(kind):
+    @entity
+    async def shop(run: Run, item: str, state: kind) -> None:
+        state.cart.lines.append(item)
+
+    bench = Bench(shop)
+    await shop.send(bench.store, "ada", "tea", once="click")
+    await bench.work()
+    assert "Cart.lines" in await bench.failure()

@@ -4,12 +4,12 @@ import inspect
 import logging
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
-from typing import get_type_hints
 
 from starlette.concurrency import run_in_threadpool
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 
+from durable_core.engines.values import parameter_annotation
 from durable_core.parsing import signature_of
 
 type Admit = Callable[[Request], bool | Awaitable[bool]]
@@ -55,11 +55,10 @@ def _parameters_for_fastapi(function: Callable[..., object]) -> Iterator[str]:
         parameters = signature_of(function).parameters
     except ValueError:  # a built-in function has no signature
         return
-    hints: dict[str, object] = {}
-    with suppress(Exception):  # an annotation may name what is imported only for type checkers
-        hints = get_type_hints(function, include_extras=True)
     for name, parameter in parameters.items():
-        annotation = hints.get(name, parameter.annotation)
+        annotation: object = parameter.annotation
+        with suppress(Exception):  # there may be none, or its name may be unknown
+            annotation = parameter_annotation(inspect.unwrap(function), name)
         markers = parameter.default, *getattr(annotation, "__metadata__", ())
         is_marked = any(type(marker).__module__ == "fastapi.params" for marker in markers)
         if is_marked or (isinstance(annotation, str) and "Depends(" in annotation):

@@ -50,7 +50,9 @@ def _search(declared: object) -> bool:
                 if _has_own_code(kind := hints.class_of(annotation)):
                     return True
                 pending += get_args(annotation)
-                pending += [hints.field_annotation(kind, name) for name in _names_in(kind)]
+                for name in _names_in(kind):
+                    with suppress(NameError):  # a field that is not stored may have any type
+                        pending.append(hints.field_annotation(kind, name))
     return bool(pending)
 
 

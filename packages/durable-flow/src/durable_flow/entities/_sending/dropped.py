@@ -2,9 +2,17 @@
 
 from collections.abc import Collection, Iterable
 from contextlib import suppress
-from typing import get_args, get_type_hints
+from typing import get_args
 
-from durable_core.engines.values import is_alias, origin_of, unwrap
+from durable_core.engines.values import (
+    class_of,
+    field_types,
+    is_alias,
+    origin_of,
+    pydantic_fields,
+    unwrap,
+    written_annotations,
+)
 from durable_flow.runtime._interface.values import attributes_by_key, closest
 
 
@@ -35,8 +43,20 @@ def annotations_in(declared: object) -> list[object]:
         inner.append(getattr(annotation, "__supertype__", None))  # the base type of a `NewType`
         if is_alias(annotation):
             inner.append(unwrap(origin_of(annotation)))
-        if isinstance(annotation, type):
-            with suppress(Exception):  # the parser reports an annotation that cannot be evaluated
-                inner += get_type_hints(annotation).values()
+        # Without its arguments, because a generic class may contain itself with ever longer ones.
+        inner += field_annotations(origin_of(annotation)).values()
         found += [one for one in inner if one not in found]
+    return found
+
+
+def field_annotations(annotation: object) -> dict[str, object]:
+    """Returns the annotations in a class and its bases. One that fails hides no other."""
+    kind = class_of(annotation)
+    if fields := pydantic_fields(kind):
+        return {name: field.annotation for name, field in fields.items()}
+    found: dict[str, object] = {}
+    for base in kind.__mro__:
+        for name in written_annotations(base):
+            with suppress(Exception):  # the parser reports it, if it is that of a stored field
+                found |= field_types(annotation, [name])
     return found
