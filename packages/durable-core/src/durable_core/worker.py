@@ -46,7 +46,8 @@ class Worker[E]:
         limit: How many workflows the worker runs at a time, at most.
         budget: How long a step may take. One that takes longer is cancelled, at the latest after
             twice the budget and two leases, and counts as a failed attempt of its workflow. A
-            thread cannot be cancelled, so its workflow fails permanently.
+            thread cannot be cancelled, so its workflow fails permanently, and the process can end
+            without it.
         retry: The backoff and the number of attempts for a workflow that raises.
         grace: How long the running workflows may continue at the end of `running`.
 

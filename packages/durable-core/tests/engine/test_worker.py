@@ -5,6 +5,7 @@ import base64
 import json
 import logging
 import threading
+import time
 from datetime import timedelta
 from functools import partial, wraps
 
@@ -99,6 +100,15 @@ async def test_a_codec_that_hides_values_hides_reasons(shop_with, caplog):
     assert "secret" in (await shop.settle(fail, retry=Retry(attempts=1))).reason
     without_codec = MemoryDurable(memory=shop.store.memory)
     assert "secret" not in repr(await without_codec.failure(shop.id)) + caplog.text
+
+
+async def test_a_codec_that_hides_values_hides_the_errors_of_attempts(shop_with, caplog):
+    async def order(run):
+        await run.step("call", fail, None, returns=object, retry=Retry())
+
+    await shop_with(codec=Hiding()).settle(order)
+    assert "attempt 1 of step 'call'" in caplog.text
+    assert "secret" not in caplog.text
 
 
 async def test_a_worker_without_the_codec_does_not_misread_the_input(shop_with):
@@ -286,6 +296,54 @@ async def test_no_retry_overtakes_a_thread_that_outlasts_its_budget(shop_with, m
     finally:
         may_end.set()
     assert "still runs" in failed.reason
+
+
+def test_the_event_loop_ends_after_a_step_has_hung(shop_with, monkeypatch):
+    shop, may_end, threads = shop_with(lease=LEASE), threading.Event(), []
+
+    def hang() -> None:
+        threads.append(threading.current_thread())
+        may_end.wait(PATIENCE.total_seconds())
+
+    async def order(run):
+        await run.step("hang", hang)
+
+    asyncio.run(hang_while_time_passes(shop, monkeypatch, shop.store.renew, order))
+    is_still_running = threads[0].is_alive()
+    may_end.set()
+    threads[0].join()
+    assert is_still_running
+
+
+def test_the_end_of_the_event_loop_waits_for_a_thread_within_its_budget(shop):
+    has_begun, ended = threading.Event(), []
+
+    def ship() -> None:
+        has_begun.set()
+        time.sleep(0.05)
+        ended.append("ship")
+
+    async def order(run):
+        await run.step("ship", ship)
+
+    async def main():
+        await start(shop.store, shop.id)
+        working = asyncio.create_task(Worker(shop.store).run([order]))
+        await asyncio.to_thread(has_begun.wait)
+        return working
+
+    asyncio.run(main())
+    assert (ended, list(asyncio.run(shop.records()))) == (["ship"], ["input", "ship"])
+
+
+async def test_a_thread_that_a_step_starts_is_no_daemon(shop):
+    def is_daemon() -> bool:
+        return threading.Thread().daemon
+
+    async def order(run):
+        return await run.step("look", is_daemon)
+
+    assert await shop.settle(order) == Finished(False)
 
 
 async def test_an_outage_of_the_store_is_no_failure(shop_with, monkeypatch):

@@ -112,7 +112,7 @@ async def test_the_log_has_a_failure_and_no_value(engine, store, caplog):
     assert "hunter2" not in caplog.text
 
 
-@pytest.mark.parametrize("retry", [None, Retry(attempts=1)])
+@pytest.mark.parametrize("retry", [None, Retry(), Retry(attempts=1)])
 async def test_each_failed_attempt_is_logged_with_its_exception(engine, store, caplog, retry):
     """RUN-WORK-TRACKER"""
 
