@@ -7,6 +7,20 @@ with the usual locks, which SQLite takes, also with those of the same process.
 import os
 import struct
 import sys
+from typing import NamedTuple
+
+
+class Bytes(NamedTuple):
+    """A range of a file."""
+
+    start: int
+    length: int
+
+
+# The bytes that SQLite locks. They belong to its file format: see `lockingv3.html` and
+# `walformat.html` in its documentation.
+READING_DATABASE = Bytes(0x40000002, 510)
+USING_INDEX = Bytes(128, 1)
 
 if sys.platform == "linux":
     import fcntl

@@ -18,9 +18,9 @@ import struct
 import sys
 from contextlib import ExitStack, closing, suppress
 from errno import EBADF
-from typing import NamedTuple
 
 from durable_sqlite import _access, _file_locks
+from durable_sqlite._file_locks import READING_DATABASE, USING_INDEX, Bytes
 from durable_sqlite._open_files import Descriptors, OpenFiles
 
 if sys.platform == "linux":
@@ -28,17 +28,6 @@ if sys.platform == "linux":
     import fcntl
 
 log = logging.getLogger("durable_sqlite")
-
-
-class _Bytes(NamedTuple):
-    start: int
-    length: int
-
-
-# The bytes that SQLite locks. They belong to its file format: see `lockingv3.html` and
-# `walformat.html` in its documentation.
-_READING_DATABASE = _Bytes(0x40000002, 510)
-_USING_INDEX = _Bytes(128, 1)
 
 _FAILED = (
     "%r was without locks during a fork (%s), so a process that has inherited one of your own "
@@ -105,13 +94,13 @@ class LogHolds:
             database = _choose_database_descriptor(path, files, found)
             _ever_held.add((self._process, path))
             self._keep_open(database, index)
-            self._lock(database, _READING_DATABASE)
+            self._lock(database, READING_DATABASE)
             # The parent process shares an inherited index, so it is never unlocked here: that could
             # end the parent's lock.
             if _is_inherited(index):
-                _file_locks.set_lock(index, fcntl.F_RDLCK, *_USING_INDEX)
+                _file_locks.set_lock(index, fcntl.F_RDLCK, *USING_INDEX)
             else:
-                self._lock(index, _USING_INDEX)
+                self._lock(index, USING_INDEX)
 
     # Each method registers its cleanup before it acts, because a signal handler may raise between
     # the two.
@@ -133,11 +122,11 @@ class LogHolds:
                 with suppress(OSError):  # the files may not have been sent
                     receiver.recv(1)
 
-        def _lock(self, descriptor: int, locked: _Bytes) -> None:
+        def _lock(self, descriptor: int, locked: Bytes) -> None:
             self._releases.callback(self._unlock, descriptor, os.fstat(descriptor), locked)
             _file_locks.set_lock(descriptor, fcntl.F_RDLCK, *locked)
 
-        def _unlock(self, descriptor: int, file: os.stat_result, locked: _Bytes) -> None:
+        def _unlock(self, descriptor: int, file: os.stat_result, locked: Bytes) -> None:
             # SQLite keeps the descriptor open only if the application has a connection. Otherwise
             # its number is free or stands for another open file, and the lock ends with the socket.
             with suppress(OSError):
@@ -153,7 +142,7 @@ def _is_inherited(index: int) -> bool:
     with open(f"/proc/self/fdinfo/{index}", encoding="ascii") as description:
         own_locks = [line.split() for line in description if " POSIX " in line]
     last_bytes = [lock[-1] for lock in own_locks]  # the lock may be merged with those before it
-    return str(_USING_INDEX.start) not in last_bytes
+    return str(USING_INDEX.start) not in last_bytes
 
 
 def _choose_database_descriptor(path: str, files: OpenFiles, found: Descriptors) -> int:
