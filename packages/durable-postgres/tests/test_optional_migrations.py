@@ -87,7 +87,7 @@ async def test_the_store_opens_if_it_would_have_to_wait(pool, operator):
 async def test_the_diagnosis_says_if_it_is_missing(pool, create):
     async with PostgresDurable.on(pool, create=create) as store:
         findings = await store.diagnose()
-    for number in 14, 15, 17, 18, 19, 20, 22:
+    for number in 14, 15, 17, 18, 19, 20, 22, 23:
         verdicts = [] if create else ["bad" if number == 15 else "warning"]
         missing = f"migration {number} is missing"
         assert [verdict for verdict, text in findings if missing in text] == verdicts, number

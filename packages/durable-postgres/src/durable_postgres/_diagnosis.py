@@ -13,6 +13,7 @@ from durable_postgres._snapshots import check_snapshots
 
 _IDS_PAGED_IN = 19  # the migration after which a restart no longer reads all message ids
 _IDS_KEPT_LONGER_IN = 20  # the migration that keeps message ids for longer than a day
+_DIGITS_KEPT_IN = 23  # the migration that keeps the digits of a `numeric`
 
 
 async def diagnose(connections: Connections) -> list[Finding]:
@@ -59,6 +60,8 @@ async def diagnose(connections: Connections) -> list[Finding]:
         findings.append(_warn_of_repeats(layout))
     if 0 < connections.version < _sql.FINISH_WITH_ADDED_IN and not layout.is_distributed:
         findings.append(_warn_of_costly_jobs(layout))
+    if 0 < connections.version < _DIGITS_KEPT_IN and not layout.is_distributed:
+        findings.append(_warn_of_rounded_numbers(layout))
     if idle_timeout != "0":
         findings.append(_warn_of_idle_timeout(str(idle_timeout)))
     return findings
@@ -198,6 +201,13 @@ def _warn_of_costly_jobs(layout: Layout) -> Finding:
     return "warning", (
         f"migration {_sql.FINISH_WITH_ADDED_IN} is missing, so each job takes one more commit: "
         f"have the owner run {layout.command()}, and restart the workers"
+    )
+
+
+def _warn_of_rounded_numbers(layout: Layout) -> Finding:
+    return "warning", (
+        f"migration {_DIGITS_KEPT_IN} is missing, so a `numeric` that SQL passes to a workflow is "
+        f"rounded to about 16 digits: have the owner run {layout.command()}"
     )
 
 
