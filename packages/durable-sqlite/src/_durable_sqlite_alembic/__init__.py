@@ -67,8 +67,8 @@ def _hide_tables(context: AutogenContext, _operations: object) -> PriorityDispat
         return kind != "table" or name not in tables_in(getattr(model, "schema", None))
 
     # Alembic has no public way for a plugin to add a filter.
-    context._name_filters.append(include_name)  # pyright: ignore[reportPrivateUsage]
-    context._object_filters.append(include_model)  # pyright: ignore[reportPrivateUsage]
+    context._name_filters.append(include_name)  # pyright: ignore[reportPrivateUsage, reportUnknownMemberType]
+    context._object_filters.append(include_model)  # pyright: ignore[reportPrivateUsage, reportUnknownMemberType]
     return PriorityDispatchResult.CONTINUE
 
 
