@@ -1,4 +1,4 @@
-"""`Desk`: the outside world of the writers `handlers`, `pickups` and `couriers`."""
+"""`Desk`: the outside world of a writer's workflows."""
 
 from collections import defaultdict
 from collections.abc import Iterable

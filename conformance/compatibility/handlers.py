@@ -22,14 +22,14 @@ FORCED = "order/forced"  # the same, and no worker has seen its forced retry
 
 # The workflow function has raised, and the handler of that bug has begun.
 WAITING = "parcel/waiting"  # has refunded, and waits in the handler
-FAILED = "parcel/failed"  # has refunded and failed, with the refusal of a retry
+FAILED = "parcel/failed"  # has refunded and failed, under 0.16 with the refusal of a retry
 FORCED_BUG = "parcel/forced"  # the same, and no worker has seen its forced retry
 CUT_OFF = "parcel/cut-off"  # its worker was killed in the refund, which has only its marker
 
 PARCELS = WAITING, FAILED, FORCED_BUG, CUT_OFF
 
 _MARKERS = [
-    *((one, "life:followed:1") for one in (REFUSED, FORCED, FAILED, FORCED_BUG)),
+    *((one, "life:followed:1") for one in (REFUSED, FORCED)),
     *((one, "life:in-handler:refund") for one in PARCELS),
     *((one, "ended:durable:revive/force/") for one in (FORCED, FORCED_BUG)),
 ]

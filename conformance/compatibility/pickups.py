@@ -24,7 +24,7 @@ from durable_flow.runtime import Run, Worker, cancel, signal, start
 WAITING = "pickup/waiting", "pickup/also-waiting"
 SIGNAL_FIRST = "pickup/signal-first"  # no worker has seen its signal, nor the later cancellation
 CANCEL_FIRST = "pickup/cancel-first"  # the same in the other order
-BROKEN = "pickup/broken"  # a bug above the saga has failed it
+BROKEN = "pickup/broken"  # a bug above the saga holds it, or under 0.16 has failed it
 ESCORTED = "escort/waiting"  # its child has been running since before the wait
 GUARD = "guard/1"  # that child
 
@@ -44,7 +44,7 @@ _MARKERS = [
     (ESCORTED, "life:saga-child:guard"),
     (TIMED_OUT, "durable:undoing 1"),
     (UNDONE, "durable:undone 1"),
-    (CAUGHT, "life:saga-abandoned:1"),
+    (CAUGHT, "life:saga-entered:1"),
 ]
 
 
