@@ -115,6 +115,26 @@ async def test_only_the_workflow_that_kills_its_process_fails(site, store):
     assert site.deaths == 6
 
 
+async def test_suspects_run_a_quarter_at_a_time(site, store):
+    """RUN-WORK-NEIGHBOURS: the next group begins as soon as the last has ended."""
+    for number in range(8):
+        await core.start(store, f"order/{number}")
+    for _ in range(2):
+        await site.lose_worker()
+
+    async def is_idle():
+        counts = await store.counts()
+        return not counts["due"] and not counts["running"]
+
+    finished = []
+    async with site.engine.Worker(store).running([site.order]):
+        for _ in range(4):
+            await until(is_idle)
+            finished.append((await store.counts())["finished"])
+            site.clock.advance(LEASE / 3)
+    assert finished == [2, 4, 6, 8]
+
+
 @pytest.mark.parametrize("other", [core, flow], ids=["core", "flow"])
 async def test_a_worker_of_another_service_keeps_the_count(site, store, other):
     """RUN-WORK-SUSPECT, RUN-WORK-UNKNOWN"""

@@ -19,7 +19,7 @@ class _StepThread(Thread):
     """
 
     @property
-    def daemon(self) -> bool:  # type: ignore[override]  # pyright: ignore[reportIncompatibleVariableOverride, reportImplicitOverride]
+    def daemon(self) -> bool:  # type: ignore[override]  # pyright: ignore[reportIncompatibleVariableOverride]
         return self.ident is None
 
 
