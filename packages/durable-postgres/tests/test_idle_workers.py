@@ -14,7 +14,14 @@ import pytest
 from polling import until
 
 from durable_core.contract import Slot, Start
-from durable_postgres import PostgresDurable, _consumers, _idle_workers, _notifications, _sql
+from durable_postgres import (
+    PostgresDurable,
+    _consumers,
+    _idle_workers,
+    _notifications,
+    _sql,
+    _timers,
+)
 from durable_postgres._connection import Connections
 
 NOW = timedelta(0)
@@ -246,6 +253,31 @@ def test_slow_polls_delay_a_takeover_once_and_within_a_limit(poll_times, delays,
             rotation.receive(process, "#1", _idle_workers.IDLE, ("", ""))
         rotation.receive("client", "#1", _idle_workers.DUE, ())
         assert rotation.next_poll() == pytest.approx(delay)
+
+
+@pytest.mark.parametrize("is_left", [False, True])
+def test_a_distant_worker_comes_first_only_to_a_workflow_that_was_left(is_left, monkeypatch):
+    for module in _idle_workers, _timers:
+        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: 0.0))
+    round_trips = {"near": 0.001, "other": 0.001, "far": 0.3}
+    sent = []
+    copies = {me: _idle_workers.PollRotation("queue", me, sent.append) for me in round_trips}
+    for me, rotation in copies.items():
+        rotation.note_poll_time(round_trips[me])
+        for process in round_trips:
+            rotation.receive(process, "#1", _idle_workers.IDLE, ("", ""))
+    if is_left:
+        copies["other"].give_way(5)
+        copies["near"].give_way(30)
+    arrivals = {}
+    for me, rotation in copies.items():
+        for word, _, *details in (message.split(":") for message in sent):
+            rotation.receive("near", "#2", word, details)
+        rotation.expect(30)
+        arrivals[me] = rotation.next_poll() + round_trips[me]
+    order = ["far", "other", "near"] if is_left else ["near", "other", "far"]
+    assert sorted(arrivals, key=arrivals.get) == order
+    assert min(arrivals.values()) >= 30
 
 
 @pytest.mark.parametrize(("due", "is_news"), [("-2", False), ("-0.5", True)])

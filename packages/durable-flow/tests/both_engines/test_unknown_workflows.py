@@ -51,6 +51,16 @@ async def test_a_new_worker_with_the_function_wakes_it(store, first, second):
         assert await core.result(store, "upload/1", wait=DAY) == Finished("done")
 
 
+async def test_the_worker_gives_way_until_it_is_due(engine, store, clock, monkeypatch):
+    delays = []
+    monkeypatch.setattr(type(store.scheduler), "give_way", delays.append, raising=False)
+    await engine.Worker(store).settle([mail])
+    assert delays == [(await listed(store)).due - clock.now()]
+    clock.advance(DAY)
+    await engine.Worker(store).settle([upload])
+    assert len(delays) == 1
+
+
 async def test_the_count_of_crashes_is_kept(engine, store, clock):
     await store.begin(timedelta(0), DAY)
     clock.advance(2 * DAY)

@@ -16,6 +16,10 @@ Where polls are slow, as on a busy server or over many shards, the first process
 several polls. Otherwise all would poll, and slow the server further. Those behind it still follow
 each other quickly, so dead processes delay a wakeup by that time only once.
 
+A process that cannot run a workflow leaves it to the others, and tells them when it is due again.
+Then all of them poll, and `_timers` decides who comes first. By rotation, the one process that can
+run it would get few chances, and none if it is too far away to poll within `_PATIENCE`.
+
 For the wakeup of a cached workflow, the process that has it cached moves to the front. [AFF-FIRST]
 """
 
@@ -26,6 +30,8 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from itertools import islice
 from typing import NamedTuple
+
+from durable_postgres._timers import Timers
 
 _PATIENCE = 0.05  # seconds that each process ahead has for its poll
 # The first process of the rotation gets the time of so many polls, up to so many seconds, before
@@ -44,6 +50,8 @@ IDLE = "idle"
 GONE = "gone"  # the process that is named leaves the rotation
 # The named process moves to the front. If another process sent this, it also polls immediately.
 KEPT = "kept"
+# The sender has left a workflow to the others. The detail is in how many seconds it is due.
+LEFT = "left"
 EVERY_QUEUE = "*"
 
 
@@ -69,6 +77,9 @@ class PollRotation:
         # hints that no process has polled for
         self._hints: deque[_Hint] = deque(maxlen=_MOST_HINTS)
         self._due = math.inf  # when the next wakeup is due, by `time.monotonic`
+        self._timers = Timers()
+        self._shift = 0.0  # the seconds by which its poll for `_due` is later than that
+        self._open_seconds: set[float] = set()  # the whole seconds in which all poll for `_due`
         self._polled_at = -math.inf  # when its own last poll began
         self._answered = ""  # the last hint that this process has polled for
         self._owes_answer = False
@@ -87,12 +98,16 @@ class PollRotation:
 
     def next_poll(self) -> float:
         """Returns when this process has to poll, unless another one does first."""
-        return 0.0 if self._is_called else self._next_turn()
+        if self._is_called:
+            return 0.0
+        is_open = self._due // 1 in self._open_seconds
+        return min(self._next_turn(), self._due + self._shift if is_open else math.inf)
 
     def _next_turn(self) -> float:
         if len(self._hints) == _MOST_HINTS:
             return 0.0
-        since = min(self._hints[0].at, self._due) if self._hints else self._due
+        timer = self._due + self._shift
+        since = min(self._hints[0].at, timer) if self._hints else timer
         ahead = len(self._ahead())
         if not ahead:
             return since
@@ -102,7 +117,8 @@ class PollRotation:
     @property
     def expects_work(self) -> bool:
         """Whether a hint is unanswered, or a wakeup has become due."""
-        return self._is_called or bool(self._hints) or self._due <= time.monotonic()
+        is_due = self._due + min(self._shift, 0) <= time.monotonic()
+        return self._is_called or bool(self._hints) or is_due
 
     def _ahead(self) -> list[str]:
         if self._me not in self._order:
@@ -134,15 +150,22 @@ class PollRotation:
         """Notes that the poll has taken work."""
         self._has_taken = True
 
+    def give_way(self, seconds: float) -> None:
+        """Lets other processes come first, for a workflow that is due again in so many seconds."""
+        self._timers.give_way(seconds)
+        if self._has_others:
+            self._broadcast(f"{LEFT}:{self._name}:{seconds:.1f}")
+
     def note_poll_time(self, seconds: float) -> None:
         """Notes how long the server took for a poll."""
+        self._timers.note_round_trip(seconds)
         self._poll_times.append(seconds)
         self.poll_time = sorted(self._poll_times)[len(self._poll_times) // 2]
 
     def expect(self, seconds: float | None) -> None:
         """Notes in how many seconds a wakeup is due, if any."""
-        if seconds is not None:
-            self._due = min(self._due, time.monotonic() + seconds)
+        if seconds is not None and (due := time.monotonic() + seconds) < self._due:
+            self._due, self._shift = due, self._timers.shift(seconds)
 
     def join(self) -> None:
         """Takes its place in the rotation, after a poll that left nothing to take."""
@@ -178,6 +201,15 @@ class PollRotation:
             self._is_called |= process == self._me and sender != self._me
             if process in self._order:
                 self._order = {process: None, **self._order}
+        elif word == LEFT:
+            self._receive_left(*details)
+
+    def _receive_left(self, seconds: str) -> None:
+        now = time.monotonic()
+        due = now + float(seconds)
+        self._open_seconds = {second for second in self._open_seconds if second > now - 2}
+        # The two seconds around it, because the message and the wakeup were written separately.
+        self._open_seconds |= {(due - 0.5) // 1, (due + 0.5) // 1}
 
     def _receive_idle(self, sender: str, answered: str, due: str) -> None:
         self._order.pop(sender, None)

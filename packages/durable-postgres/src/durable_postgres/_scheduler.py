@@ -93,6 +93,13 @@ class PostgresScheduler:
         """
         return await self.consumers.take(self._poll, self._requeue, check_wait(wait))
 
+    def give_way(self, delay: timedelta, /) -> None:
+        """Lets other workers come first, for a while, to the wakeups that become due by time.
+
+        A worker calls this when it leaves a workflow that it cannot run to the others, for `delay`.
+        """
+        self.consumers.give_way(delay)
+
     async def _poll(self) -> PollResult[Delivery]:
         (row,) = await self.connections.call(
             _sql.BEGIN, (self.queue, span(self._lease), None, 1, 0, "", False, None, None)

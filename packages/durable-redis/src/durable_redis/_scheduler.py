@@ -120,6 +120,13 @@ class RedisScheduler:
         seconds = check_wait(wait).total_seconds()
         return await self.partitions.first(self._poll, seconds, None)
 
+    def give_way(self, delay: timedelta, /) -> None:
+        """Lets other workers come first, for a while, to the wakeups that become due by time.
+
+        A worker calls this when it leaves a workflow that it cannot run to the others, for `delay`.
+        """
+        self.partitions.timers.give_way(delay.total_seconds())
+
     async def _poll(self, partition: int) -> tuple[Delivery | None, float | None]:
         return await self._server.granted(self._take(partition), self._requeue)
 

@@ -99,6 +99,9 @@ def while_function_is_missing(met_for: float) -> timedelta:
 
 async def leave_to_others(store: Durable, turn: Turn, reason: str, delay: timedelta) -> None:
     """Ends the turn of a workflow that this worker cannot run, and keeps its counts."""
+    # Otherwise the worker that is nearest to the server would get the workflow back every time.
+    if give_way := getattr(store.scheduler, "give_way", None):
+        give_way(delay)
     # Only `fail` stores a reason for operators. But it would replace the more useful reason of an
     # earlier failure, and reset the count of lease expiries.
     if turn.delivery.attempt == 1 and not turn.delivery.lapses:
