@@ -50,4 +50,5 @@ class Outage(Workbench):
 
     async def notes(self, workflow=W):
         records = await self.store.checkpointer.load(workflow)
-        return [key for key in records if key.startswith("life:backoff:")]
+        notes = [key for key in records if key.startswith("life:backoff:")]
+        return [key for key in notes if not key.startswith("life:backoff:tried:")]

@@ -394,7 +394,7 @@ async def test_work_retry_progress_begins_the_count_of_attempts_anew() -> None:
         clock.advance(HOUR)
     assert failed == set(range(26))
     assert isinstance(await durable.result("job/1"), Failed)
-    assert len(await durable.checkpointer.load("job/1")) == 26
+    assert sum(key.startswith("step") for key in await durable.checkpointer.load("job/1")) == 25
 
 
 @pytest.mark.parametrize(
