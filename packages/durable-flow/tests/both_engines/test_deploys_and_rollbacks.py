@@ -282,6 +282,16 @@ async def test_exempting_the_run_from_the_patch_ends_that_hold(shop, pay):
     assert (await shop.work(exempting), shop.done) == (DONE, ["charge", "ship"])
 
 
+async def test_a_hold_outlasts_the_replay_of_an_answer_above_it(shop):
+    """RUN-HISTORY-AHEAD"""
+    await shop.work("approved? charge packed?")
+    await shop.store.checkpointer.supply(ORDER, "approved", True)
+    await shop.work("approved? charge packed?")
+    for _ in range(2):
+        await shop.work("approved? pay packed?")
+    assert shop.done == ["charge"]
+
+
 async def test_a_revival_is_no_attempt(shop):
     """RUN-HISTORY-OVERTAKEN"""
 
@@ -333,6 +343,28 @@ async def test_twin_an_attempt_passes_a_removed_neighbour_of_its_own_turn(shop):
     await shop.pack()
     assert await shop.work("charge! mail packed?") == DONE
     assert shop.done == ["audit", "charge", "mail"]
+
+
+async def test_the_retried_steps_of_a_gather_share_one_search(shop, monkeypatch):
+    async def new(run):
+        await asyncio.gather(*(shop.step(run, page, retry=FOREVER) for page in pages))
+
+    async def old(run):
+        await shop.step(run, "log")
+        await new(run)
+
+    async def history(workflow):
+        loads.append(workflow)
+        await asyncio.sleep(0)
+        return await load_history(workflow)
+
+    pages, loads = [f"page {number}" for number in range(5)], []
+    shop.down = set(pages)
+    await shop.work(old)
+    shop.down = set()
+    load_history = shop.store.checkpointer.history
+    monkeypatch.setattr(shop.store.checkpointer, "history", history)
+    assert (await shop.work(new), loads) == (DONE, [ORDER])
 
 
 async def test_twin_a_rename_below_a_patch_is_told_to_use_a_patch(shop):
