@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 import durable_core
-from durable_core import Finished, NotAsked
+from durable_core import Finished, GiveUp, NotAsked
 from durable_flow import Saga, workflow
 from durable_flow.blocking import BlockingClient
 from durable_flow.runtime import Run, Worker
@@ -49,6 +49,30 @@ async def test_the_first_to_arrive_wins(durable):
     await pickup.cancel(durable, 2)
     assert [await counts(durable, 1), await counts(durable, 2)] == [True, False]
     assert await are_paid(durable, 1, 2) == [True, False]
+
+
+@workflow
+async def screened(run: Run) -> None:
+    async def screen() -> None:
+        await run.awaiting("fraud", bool)
+        raise GiveUp("fraud")
+
+    async with Saga(run) as saga:
+        saga.undo("refund", nothing)
+        await run.step("charge", nothing)
+        await asyncio.gather(screen(), saga.finish_on("collected", bool))
+
+
+async def test_a_failure_beside_it_undoes_no_accepted_answer(durable):
+    """RUN-SAGA-ANSWER-FIRST"""
+    for number in 1, 2:
+        await screened.start(durable, number)
+    await Worker(durable).settle([screened])
+    for number in 1, 2:
+        await screened.answer(durable, number, "fraud", True)
+    assert (await screened.answer(durable, 1, "collected", True)).first
+    await Worker(durable).settle([screened])
+    assert [(await screened.result(durable, number)).saga for number in (1, 2)] == [None, "undone"]
 
 
 async def test_sender_and_worker_agree_on_the_winner_of_a_race(durable):

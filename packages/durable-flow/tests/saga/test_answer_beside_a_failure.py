@@ -2,13 +2,14 @@
 
 import asyncio
 from contextlib import suppress
+from functools import partial
 
 import pytest
 from saga_shop import Checkout, each_cache, is_undone
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
-from durable_core import Finished, GiveUp, NotAsked, Retry, StepFailed
+from durable_core import Cancelled, Finished, GiveUp, NotAsked, Retry, StepFailed
 from durable_flow.runtime import answer, cancel, revive, signal
 from durable_flow.saga import Undone
 
@@ -181,6 +182,62 @@ async def test_a_cancellation_before_the_answer_still_wins(beside, request_, is_
         deadline = seconds(19.1) if request_ == "deadline" else None
         assert await shop.start(deadline=deadline) is not None
     assert ("refund" in shop.books) is not is_answer_first
+
+
+async def in_a_shield(shop, run):
+    picked_up = asyncio.shield(shop.order(run))
+    with suppress(Cancelled):
+        await run.awaiting("closed", bool)
+    await picked_up
+
+
+async def in_a_cleanup(shop, run):
+    try:
+        await run.awaiting("closed", bool)
+    except Cancelled:
+        await shop.order(run)
+
+
+@pytest.mark.parametrize("place", [in_a_shield, in_a_cleanup])
+@pytest.mark.parametrize("side", ["before", "after"])
+@in_virtual_time
+async def test_they_agree_on_a_wait_that_outlasts_a_cancellation(place, side, monkeypatch):
+    """RUN-SAGA-ANSWER-FIRST"""
+    shop = Pickup(asyncio.gather)
+    shop.functions["order"] = partial(place, shop)
+
+    async def dispatch(run, saga):
+        async def screen():
+            await run.sleep("screen", seconds(20))
+            raise GiveUp("fraud")
+
+        await asyncio.gather(screen(), saga.finish_on("collected", bool))
+
+    async def collect_with_a_stall():
+        """The clerk checks while the workflow waits, and writes while its block fails."""
+        arrive = shop.store.arrive
+
+        async def late(*args, **options):
+            await may_write.wait()
+            return await arrive(*args, **options)
+
+        shop.store.arrive = late
+        await shop.collect()
+
+    async def let_it_write():
+        may_write.set()
+        await clerk
+
+    may_write = asyncio.Event()
+    shop.dispatch = dispatch
+    shop.at_write(monkeypatch, SHUT, **{side: let_it_write})
+    async with shop.worker():
+        await shop.start(5)
+        await shop.cancel(5)
+        clerk = asyncio.create_task(collect_with_a_stall())
+        assert await shop.after(100) is not None
+    assert shop.is_told_yes is (side == "before")
+    assert ("refund" in shop.books) is (side == "after")
 
 
 async def in_a_race(run, saga):

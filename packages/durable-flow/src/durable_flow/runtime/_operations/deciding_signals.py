@@ -15,7 +15,7 @@ from durable_core.engines.stores import load_at_least
 from durable_flow.runtime._operations.cancelled_above import cancelled_above
 from durable_flow.runtime.history._cancellation import BEGUN
 from durable_flow.runtime.history._deadlines import current_deadline
-from durable_flow.runtime.history._sagas import AWAITS, is_shut_out, is_undone_at
+from durable_flow.runtime.history._sagas import AWAITS, SHUT, is_shut_out, is_undone_at
 from durable_flow.runtime.history.signals import _signals_for_wait  # pyright: ignore[reportPrivateUsage]
 
 
@@ -40,6 +40,13 @@ async def is_deciding(store: Durable, workflow: str, wait: str) -> bool:
     return AWAITS + wait in await load_at_least(store.checkpointer, workflow, [AWAITS + wait])
 
 
+async def was_shut_out(store: Durable, workflow: str, wait: str) -> bool:
+    """Returns whether the stored answer to a wait came after the failure of its saga's block."""
+    if SHUT + wait not in await load_at_least(store.checkpointer, workflow, [SHUT + wait]):
+        return False
+    return is_shut_out(await store.checkpointer.load(workflow), wait)
+
+
 async def why_too_late(store: Durable, workflow: str, wait: str, *, is_sent: bool) -> str:
     """Returns why the answer to a `finish_on` does not count, or `""` if it does.
 
@@ -55,8 +62,6 @@ async def why_too_late(store: Durable, workflow: str, wait: str, *, is_sent: boo
         return ""
     if is_undone_at(records, wait):
         return "its saga is undone"
-    if is_shut_out(records, wait):
-        return "its saga has failed"
 
     now = await store.scheduler.now()
     above = await cancelled_above(store.checkpointer, workflow, records, now)

@@ -58,7 +58,11 @@ from durable_core.errors import (
     TooLarge,
     shortened,
 )
-from durable_flow.runtime._operations.deciding_signals import is_deciding, why_too_late
+from durable_flow.runtime._operations.deciding_signals import (
+    is_deciding,
+    was_shut_out,
+    why_too_late,
+)
 from durable_flow.runtime._operations.simulated import refuse_real_store
 from durable_flow.runtime._values.narrowing import narrowed_parts
 from durable_flow.runtime._values.shape_checks import problems
@@ -166,8 +170,8 @@ async def answer(client: Client, workflow: str, key: str, value: object, /) -> R
     Use `signal` for an answer that may come before the workflow asks.
 
     Use this call for the signal of `saga.finish_on`. If it returns with a true `first`, then no
-    cancellation, deadline or `timeout=` undoes the saga, even if no worker is running. A joined
-    client cannot read, and so cannot tell you that.
+    cancellation, deadline, `timeout=` or failure undoes the saga, even if no worker is running. A
+    joined client cannot read, and so cannot tell you that.
 
     While the workflow waits, both calls check your value's types, fields, choices, formats and
     bounds, up to four classes deep, and refuse a subclass whose fields would be dropped. Pydantic
@@ -188,8 +192,8 @@ async def answer(client: Client, workflow: str, key: str, value: object, /) -> R
 
     Raises:
         NotAsked: The workflow does not wait under this key, or waits for another type. The error
-            names the open waits. Or the wait is a `finish_on`, and a cancellation or the deadline
-            has come first. Your value has no effect.
+            names the open waits. Or the wait is a `finish_on`, and a cancellation, the deadline or
+            the failure of its saga has come first. Your value has no effect.
         NotEncodable: The store's codec cannot encode the value.
         Misconfigured: The store cannot know what the workflow waits for.
 
@@ -219,6 +223,8 @@ async def answer(client: Client, workflow: str, key: str, value: object, /) -> R
     recorded = first_by_value(client, value, recorded)
     if recorded.first and may_be_late:
         await _check_after_write(client, workflow, key, name)
+    if recorded.first and can_read(client) and await was_shut_out(client, workflow, name):
+        raise await _refusal_as_late(client, workflow, key, "its saga has failed")
     return recorded
 
 

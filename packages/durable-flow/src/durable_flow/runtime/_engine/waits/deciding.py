@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import partial
-from itertools import takewhile
+from itertools import dropwhile, takewhile
 from typing import cast
 
 from durable_core import keys
@@ -74,8 +74,12 @@ class DecidingWait[T]:
             self._cancellation.request_poll()
         await self._replay.call(key, key, object, partial(self._write, record))
 
-    async def has_accepted_answer(self) -> bool:
-        """Returns whether the sender of an answer may have been told that it counts."""
+    async def has_accepted_answer(self, *, outlasts_cancellation: bool) -> bool:
+        """Returns whether the sender of an answer may have been told that it counts.
+
+        With `outlasts_cancellation`, `Cancelled` was raised elsewhere and has left the wait open,
+        as in a shield. An answer since then is accepted too.
+        """
         written = await self._read_history()
         answer = written.get(self.name)
         # A pass writes the record for a signal from the inbox, whose sender was promised nothing.
@@ -83,6 +87,8 @@ class DecidingWait[T]:
             return False
         if is_shut_out(written, self.name):
             return False
+        if outlasts_cancellation and self.name in dropwhile(keys.CANCELLED.__ne__, written):
+            return True
         return is_in_time({self.name}, written, await self._ends(written))
 
     @property
