@@ -153,7 +153,7 @@ async def supply_and_revive(stage: Stage, payment: str) -> None:
 @recovery(ANY_STORE)
 async def revive_lost_attempt(stage: Stage):
     await cut_off(stage, transfer)
-    await revive(stage.store, "transfer/1")
+    await revive(stage.store, "transfer/1", force=True)
     await is_sent_once_more(stage, "transfer/1")
 
 

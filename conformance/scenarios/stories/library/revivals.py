@@ -167,7 +167,7 @@ async def each_revival_pays_once(stage: Stage):
     await arrange_failure(stage, payroll, False, at="pay")
     world.outage("pay")
     for payments in 2, 3:
-        await revive(stage.store, "payroll/1")
+        await revive(stage.store, "payroll/1", force=stage.has_crashed)  # for a lost attempt
         await stage.ends("payroll/1", FAILED)
         stage.happened_at_most("pay", payments)
     if not stage.has_crashed:  # a lost attempt counts too
@@ -234,7 +234,7 @@ async def both_fail_after_a_revival(stage: Stage):
     await signal(stage.store, "payout/1", "go", True)
     await stage.ends("payout/1", FAILED)
     world.repair()
-    await revive(stage.store, "audited_payroll/1")
+    await revive(stage.store, "audited_payroll/1", force=stage.has_crashed)
     await stage.all_end()
     stage.happened_at_most("pay", 2)
     if not stage.has_crashed:

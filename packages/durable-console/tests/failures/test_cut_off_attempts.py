@@ -143,7 +143,7 @@ async def test_a_lost_attempt_stays_beside_the_one_that_succeeds(desk, retry):
     await desk.run_worker([desk.flow])
     desk.kills = False
     await desk.settle([desk.flow])
-    await revive(desk.store, "w/1")
+    await revive(desk.store, "w/1", force=True)
     await desk.settle([desk.flow])
     call = await desk.look()
     assert (call.status, [one.kind for one in call.failed_attempts]) == ("succeeded", ["lost"])

@@ -50,7 +50,7 @@ async def test_only_a_revival_runs_it_again(world, kind):
     assert "AttemptLost" in (await world.settle([flow])).reason
     assert len(world.begun) == 1
     world.kills = False
-    await revive(world.store, "w/1")
+    await revive(world.store, "w/1", force=True)
     assert await world.settle([flow]) == Finished("work")
 
 
@@ -101,9 +101,10 @@ async def test_one_revival_suffices_after_a_crash_at_any_write():
             await pay.workflow.start(world.store, 1)
             has_died = await world.run_worker([pay], writes)
             for rounds in 1, 2:
-                assert isinstance(await world.settle([pay]), Failed)
+                ended = await world.settle([pay])
+                assert isinstance(ended, Failed)
                 assert len(seen) == rounds, writes
-                await revive(world.store, "w/1")
+                await revive(world.store, "w/1", force="AttemptLost" in ended.reason)
         if not has_died:
             return
 

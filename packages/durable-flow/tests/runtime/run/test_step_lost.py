@@ -61,7 +61,7 @@ async def test_a_lost_attempt_is_one_of_the_attempts(world, retry, begun):
     for rounds in 1, 2:
         assert is_lost(await world.settle(functions))
         assert len(world.begun) == begun * rounds
-        await revive(world.store, "w/1")
+        await revive(world.store, "w/1", force=True)
     world.kills = False
     assert await world.settle(functions) == Finished("work")
 
@@ -124,7 +124,7 @@ async def test_a_second_cancel_does_not_repeat_a_lost_refund(world, shape):
             await cancel(world.store, "w/1")
             assert is_lost(await world.settle(functions))
         assert world.begun == ["refund"] * rounds
-        await revive(world.store, "w/1", force="release" in shape)
+        await revive(world.store, "w/1", force=True)
     world.kills = False
     assert await world.settle(functions) == Failed("stop", cancelled=True)
     assert world.begun == ["refund"] * 3
@@ -181,9 +181,10 @@ async def check_each_crash(error, depth):
             await start(world.store, "w/1")
             has_died = await world.run_worker({"w": flow}, writes)
             for rounds in 1, 2, 3:
-                assert isinstance(await world.settle({"w": flow}), Failed)
+                ended = await world.settle({"w": flow})
+                assert isinstance(ended, Failed)
                 assert len(begun) == rounds, writes
-                await revive(world.store, "w/1")
+                await revive(world.store, "w/1", force=is_lost(ended))
         if not has_died:
             return
 
@@ -224,7 +225,7 @@ async def test_one_revival_serves_parallel_steps(world, how):
     all_running = asyncio.Barrier(3)
     assert is_lost(await world.settle({"w": flow}))
     world.kills = False
-    await revive(world.store, "w/1")
+    await revive(world.store, "w/1", force=True)
     async with asyncio.timeout(10):
         assert await world.settle({"w": flow}) == Finished(None)
     assert sorted(world.begun) == list("aabbcc")

@@ -103,22 +103,23 @@ async def workflows(
 async def revive[E](durable: Durable[E], workflow: str, /, *, force: bool = False) -> bool:
     """Retries a failed workflow, once you have fixed the cause.
 
-    If an attempt was lost (`AttemptLost`), first check whether it took effect: the step runs again.
     The workflow keeps all records, and resumes from there.
 
     Args:
         durable: The store.
         workflow: The id of the workflow.
         force: Retry it even where that is refused. First make sure that nothing has compensated
-            for the failure. This does not extend to the workflow's children. A workflow that is
-            held with `HistoryLeft` goes on without the recorded calls that its code misses.
+            for the failure, and that a lost attempt has had no effect. A child whose failure
+            another step has followed needs a forced retry of its own. A workflow that is held
+            with `HistoryLeft` goes on without the recorded calls that its code misses.
 
     Returns:
         Whether the workflow had failed, or was held and is forced.
 
     Raises:
         RetryRefused: The workflow is a child, so retry its parent. Or another step has followed
-            the failure, and may have compensated for it.
+            the failure, and may have compensated for it. Or the retry would repeat a step that has
+            failed with `AttemptLost`. Or the client is a joined one, which cannot tell.
         Misconfigured: The workflow has failed in another queue, and the store cannot revive across
             queues.
 
