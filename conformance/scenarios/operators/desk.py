@@ -39,7 +39,7 @@ def run_command(on: object, line: str) -> Reply:
     if words[0] in _ASKING:
         words.append("--yes")
     if words[0] == "delete":
-        words.append("--keep-children")
+        words += ["--keep-children", "--force"]
     # with this variable, a bug of the CLI does not look like a refusal
     ran = CliRunner(env={"DURABLE_DEBUG": "1"}).invoke(main, words, catch_exceptions=False)
     assert "Usage:" not in ran.output, f"durable {line}: {ran.output}"

@@ -79,7 +79,8 @@ def forms_in(member: str, page: str) -> Iterator[Command]:
             case "supply":
                 yield Command("supply", (member, fields["step"]), ("--safe",), label)
             case "fork":  # each step has this form, so it is no advice
-                yield Command("fork", (member, fields["new"]), ("--before", fields["step"]))
+                force = ("--force",) if "force" in fields else ()
+                yield Command("fork", (member, fields["new"]), ("--before", fields["step"], *force))
             case _:
                 assert action == "send", f"the explorer does not know the form {action}"
 

@@ -62,7 +62,7 @@ class BulkActions:
         self._previews[digest] = frozenset(one.workflow for one in matching)
         if len(self._previews) > _KEPT_PREVIEWS:
             del self._previews[next(iter(self._previews))]
-        await job.read_descendants(self._store)
+        await job.read_deletion(self._store)
         change = await many.of_job(self._store, job, await job.examine(self._store))
         results = await queries.results(self._store, matching[:MOST_SUBJECTS])
         page = BulkPage(job, matching, change, digest, filter_fields(query))
@@ -81,13 +81,14 @@ class BulkActions:
         job = await self._plan(form)
         self._check_was_shown(job, required(form, "count"), str(form.get("shown", "")))
         job.children = chosen_for_children(form)
-        await job.read_descendants(self._store)
+        await job.read_deletion(self._store)
         check_choice(job.children, job.unselected)
         job.is_safe = is_safe(form)
         job.give_up = str(form.get("step") or "").strip()
         await job.check(self._store)
         is_confirmed_by_preview = job.action != "retry" and bool(form.get("shown"))
-        if not is_confirmed_by_preview:
+        # The preview may predate a saga, and does not know yet whether descendants are deleted.
+        if job.owed or not is_confirmed_by_preview:
             await self._confirm(form, job)
         entry = JobEntry(job, await self._store.scheduler.now())
         self._begin(entry, _BATCH, str(form.get("why") or CANCEL_REASON))

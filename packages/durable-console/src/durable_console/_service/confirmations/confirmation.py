@@ -11,6 +11,7 @@ class Hazard(StrEnum):
 
     OVERRIDES = "overrides a refusal"
     DROPS_WORK = "drops work"
+    DROPS_UNDOS = "drops the undos of a saga"
     IS_FINAL = "cannot be undone"
 
 
@@ -67,6 +68,11 @@ class Confirmation:
     def warning(self) -> str:
         """A sentence for each hazard, or ""."""
         return " ".join(f"This {hazard}." for hazard in self.hazards)
+
+    @property
+    def drops_undos(self) -> bool:
+        """Whether a person who confirms it has agreed to drop the undos that a saga owes."""
+        return Hazard.DROPS_UNDOS in self.hazards
 
     @property
     def token(self) -> str:

@@ -1,6 +1,6 @@
 """What to confirm before one run is cancelled, withdrawn or deleted."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -18,6 +18,7 @@ from durable_core.contract import Listed
 from durable_core.engines.records import command_line
 from durable_flow._recovery.families import Families, Unreadable
 from durable_flow.entities._records.forms import WHOLE_REQUEST
+from durable_flow.runtime._interface.clients import Owed
 from durable_flow.runtime.history.reasons import JOB_STEP
 
 ENDS_WORK = Hazard.DROPS_WORK, Hazard.IS_FINAL
@@ -127,12 +128,13 @@ async def of_deletion(
     if await read_role(store, one.workflow) == "line":
         what, effect = f"the entity {one.workflow}", ""
     label, of_children = _FOR_CHILDREN[children]
+    owed = await descendants.find_all_owed(store, [one, *below])
     confirmation = Confirmation(
         verb="delete",
         what=what + with_descendants(len(below)),
         label=label,
-        hazards=hazards_of_deleting(one, *below),
-        effect=f"{effect} {of_children}".strip(),
+        hazards=hazards_of_deleting([one, *below], owed),
+        effect=" ".join(filter(None, [effect, of_children, describe_owed(owed)])),
         subjects=[await _subject(families, one)],
         others=[child.workflow for child in below],
         notes=[*notes, *former.notes],
@@ -146,8 +148,19 @@ def with_descendants(number: int) -> str:
     return f", with {count(number, 'descendant')}" if number else ""
 
 
-def hazards_of_deleting(*runs: Listed) -> tuple[Hazard, ...]:
+def describe_owed(owed: Sequence[Owed]) -> str:
+    """Returns a sentence on the undos that a deletion drops, or "" if there are none."""
+    if not owed:
+        return ""
+    said = owed[0].describe()
+    more = f" The same holds for {count(len(owed) - 1, 'more saga')}." if owed[1:] else ""
+    return f"{said[0].upper()}{said[1:]}.{more}"
+
+
+def hazards_of_deleting(runs: Sequence[Listed], owed: Sequence[Owed]) -> tuple[Hazard, ...]:
     """Returns the hazards of deleting runs. It drops no work if all of them have finished."""
+    if owed:
+        return Hazard.DROPS_WORK, Hazard.DROPS_UNDOS, Hazard.IS_FINAL
     return (Hazard.IS_FINAL,) if all(one.state == "finished" for one in runs) else ENDS_WORK
 
 

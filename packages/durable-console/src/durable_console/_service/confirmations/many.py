@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from durable_console._service.actions.bulk import BulkJob
 from durable_console._service.confirmations import endings, overrides
-from durable_console._service.confirmations.confirmation import Confirmation, Subject
+from durable_console._service.confirmations.confirmation import Confirmation, Hazard, Subject
 from durable_console._service.text.formatting import count
 from durable_core import Store
 
@@ -18,13 +18,15 @@ async def of_job(
     what = job.scope + endings.giving_up_of(job.give_up)
     if job.children == "delete":
         what += endings.with_descendants(len(job.unselected))
-    is_deletion = job.action == "delete"
+    hazards: Sequence[Hazard] = endings.ENDS_WORK
+    if job.action == "delete":
+        hazards = endings.hazards_of_deleting(job.workflows, job.owed)
     return Confirmation(
         verb=job.action,
         what=what,
         label=f"{job.action.capitalize()} {count(len(job.workflows), job.noun)}",
-        hazards=endings.hazards_of_deleting(*job.workflows) if is_deletion else endings.ENDS_WORK,
-        effect=_effect_of_ending(job),
+        hazards=hazards,
+        effect=f"{_effect_of_ending(job)} {endings.describe_owed(job.owed)}".strip(),
         subjects=[Subject(one.workflow) for one in job.workflows],
         notes=notes,
         decisive=(job.digest, job.give_up, job.children),

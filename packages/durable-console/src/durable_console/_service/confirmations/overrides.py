@@ -122,21 +122,21 @@ def of_rerun(job: str) -> Confirmation:
     )
 
 
-async def of_fork(store: Store, one: Listed, new: str, before: str) -> Confirmation:
+async def of_fork(store: Store, one: Listed, new: str, before: str, *, force: bool) -> Confirmation:
     """Describes a fork, with the completed calls that it repeats. Raises: `ValueError`."""
     other_queues.check_can_change(store, one)
-    records, copied = await plan_fork(store, one.workflow, new, before)
+    records, copied, caution = await plan_fork(store, one.workflow, new, before, force=force)
     kept = set(_calls_in(copied))
     names = [repr(call) for call in _calls_in(records) if call not in kept]
     detail = f"It repeats {first_few(names)}." if names else "It repeats no completed call."
     return Confirmation(
         verb="fork",
         what=f"{one.workflow} before {before!r}, as {new}",
-        label="Fork it",
-        hazards=[Hazard.IS_FINAL],
+        label="Force the fork" if caution else "Fork it",
+        hazards=[Hazard.OVERRIDES, Hazard.IS_FINAL] if caution else [Hazard.IS_FINAL],
         effect="That call and all later ones run again with new idempotency keys, also a payment.",
-        subjects=[Subject(one.workflow, detail=detail)],
-        decisive=(one.workflow, new, before),
+        subjects=[Subject(one.workflow, caution, detail)],
+        decisive=(one.workflow, new, before, caution),
         is_spelled_out=True,
     )
 

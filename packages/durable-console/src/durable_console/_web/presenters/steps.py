@@ -15,6 +15,7 @@ from durable_console._web.axis import Axis
 from durable_console._web.pages import Alike, Bar, drawn, visible, worker_names
 from durable_console._web.presenters.inline import ago, clipped, span
 from durable_flow._timeline.timeline import PassSeen, Row
+from durable_flow.fork._compensated import may_need_force
 from durable_flow.fork._fork import fork_points
 
 _NARROWEST_BAR = 1.0  # a narrower bar is drawn as a dot
@@ -70,6 +71,11 @@ class StepChart:
             return set()
         steps = [row.step for row in self.rows if isinstance(row, StepRow) and row.is_recorded_step]
         return fork_points(self.view.workflow, self.view.history, steps)
+
+    @cached_property
+    def offers_forced_fork(self) -> bool:
+        """Whether the form of a fork has a box to force it."""
+        return may_need_force(self.view.history)
 
     @cached_property
     def fork_notes(self) -> Markup:

@@ -19,13 +19,15 @@ from durable_flow.entities._records.roles import ENDING, role_of
 from durable_flow.entities._request.calls import make_call
 from durable_flow.entities._request.endings import end_request
 from durable_flow.runtime import client
+from durable_flow.runtime._interface.clients import refuse_owed
 
 
 async def delete_key(store: Durable[Never], line: str) -> int:
     """Deletes a key's workflow and its requests, and returns the number of their records.
 
     The key's workflow is deleted after its requests, so that a repeated call still finds it. The
-    `DELETING` marker keeps its later passes from starting more requests.
+    `DELETING` marker keeps its later passes from starting more requests. The caller has checked
+    whether that drops an undo.
     """
     if not offers(cast("object", store), Catalog):
         raise Misconfigured(
@@ -45,17 +47,20 @@ async def delete_key(store: Durable[Never], line: str) -> int:
     deleted_at = await store.scheduler.now() + timedelta.resolution
     async for late in requests_of(store, line, deleted_at):
         await _make_owed_calls(store, line, await _last_report(store, late))
-        count += await client.delete(store, late)
+        count += await client.delete(store, late, force=True)
     return count
 
 
-async def delete_without_requests(store: Durable[Never], workflow: str) -> int:
+async def delete_without_requests(store: Durable[Never], workflow: str, *, force: bool) -> int:
     """Deletes a workflow inside a transaction, but leaves the requests of an entity's key.
 
     The caller has to call `delete_requests` after the commit.
     """
-    if role_of(await store.checkpointer.load(workflow)) != "line":
-        return await client.delete(store, workflow)
+    records = await store.checkpointer.load(workflow)
+    if role_of(records) != "line":
+        return await client.delete(store, workflow, force=force)
+    if not force:
+        await refuse_owed(store, workflow, records)
     await _settle(store, workflow)
     return await store.delete(workflow)
 
@@ -102,5 +107,6 @@ async def delete_requests(store: Durable[Never], line: str, before: datetime | N
     If the key's workflow is gone already, a new message may start it anew. In that case, pass the
     time of its deletion as `before`, so that later requests stay.
     """
-    counts = [await client.delete(store, one) async for one in requests_of(store, line, before)]
+    requests = requests_of(store, line, before)
+    counts = [await client.delete(store, one, force=True) async for one in requests]
     return sum(counts) + await delete_cleanups(store, line)

@@ -55,7 +55,7 @@ async def erase_requests(store: Durable[Never], line: str, ticket: str) -> None:
         if not await _has_turn(store, line, ticket):
             return
         if not await leave_to_caller(store, request):
-            await client.delete(store, request)
+            await client.delete(store, request, force=True)
 
 
 async def _has_turn(store: Durable[Never], line: str, ticket: str) -> bool:

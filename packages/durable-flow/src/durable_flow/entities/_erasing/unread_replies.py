@@ -62,11 +62,11 @@ async def mark_as_read(store: Durable[Never], request: str, given: RequestInput)
     with suppress(Exception):
         marked = await store.checkpointer.supply(request, REPLY_READ + given["ticket"], True)
         if marked.value is False:
-            await client.delete(store, request)
+            await client.delete(store, request, force=True)
             await client.delete(store, _cleanup_of(request, given))
         elif keys.STARTED not in await load_at_least(store.checkpointer, request, [keys.STARTED]):
             # The request was deleted meanwhile, and the write above has left a stray record.
-            await client.delete(store, request)
+            await client.delete(store, request, force=True)
 
 
 async def run_cleanup(run: Run[Never]) -> Again[None] | None:
@@ -83,7 +83,7 @@ async def run_cleanup(run: Run[Never]) -> Again[None] | None:
         given = await _input_of(store, request)
         if given is not None and _cleanup_of(request, given) == run.workflow:
             with records.crossing():
-                await client.delete(store, request)
+                await client.delete(store, request, force=True)
 
     if (request := await run.input(object)) is None:
         return None

@@ -1,8 +1,10 @@
 """The parts of `start`, `send` and `result`, for a feature that has its own such calls."""
 
 lazy from durable_flow.runtime._operations.envelopes import blaming
+lazy from durable_flow.runtime._operations.owed_undos import Owed, find_owed, refuse_owed
 lazy from durable_flow.runtime._operations.simulated import refuse_real_store
 lazy from durable_flow.runtime._operations.store_calls import send_to_engine
+lazy from durable_flow.runtime.client._manage import wake_failed
 lazy from durable_flow.runtime.client._message import deliver
 lazy from durable_flow.runtime.client._repeated_starts import begun_again
 lazy from durable_flow.runtime.client._result import end_of_call, unparsed
@@ -25,4 +27,9 @@ __all__ = [  # noqa: RUF022 - by subject
     "blaming",  # names the caller's value if the store refuses the record around it
     "end_of_call",  # returns how the run for a message with `start=` has ended
     "unparsed",  # a parser that makes `result` return the stored value as it is
+    # Deleting and retrying
+    "Owed",  # an undo that a deletion would drop
+    "find_owed",  # returns such an undo, if there is one
+    "refuse_owed",  # raises if there is one
+    "wake_failed",  # makes a failed workflow due, as a store's own `revive` does
 ]

@@ -66,6 +66,13 @@ def ending_of_sagas(records: History) -> Literal["undone", "abandoned"] | None:
     return "undone" if ends_with_decision(records) and not _past_no_return(records) else None
 
 
+def owed_undos(records: History) -> list[str]:
+    """Returns the undos of open blocks, and those of undone blocks that have yet to run."""
+    decided = _decided_undos(records).difference(records, given_up(records))
+    undos = [*left_open(records, ENTERED), *left_open(records), *abandoned_in(records)]
+    return [*dict.fromkeys(undos), *sorted(decided)]
+
+
 def _has_unrun_undo(records: History) -> bool:
     return any(undo not in records for undo in _decided_undos(records))
 
