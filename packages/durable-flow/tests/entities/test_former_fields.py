@@ -250,21 +250,108 @@ async def test_a_nested_class_that_has_an_old_name_is_refused() -> None:
     assert await wallets.book("cents", 1) is None
 
 
-@pytest.mark.parametrize(
-    "make",
-    [
-        as_typed_dict,
-        lambda name: create_model("State", __config__={"extra": "allow"}, **{name: (int, 0)}),
-    ],
-    ids=["TypedDict", "extra fields"],
-)
-async def test_twin_a_class_that_takes_any_key_goes_on_and_can_declare_a_rename(make: Make) -> None:
+async def test_twin_a_class_that_takes_any_key_goes_on_and_can_declare_a_rename() -> None:
+    def make(name: str) -> type:
+        return create_model("State", __config__={"extra": "allow"}, **{name: (int, 0)})
+
     old, part = nested("part", make("cents"))
     wallets = await holding(900, old, part=part)
     wallets.deploy(*nested("part", make("points")))
     assert await wallets.book("points", 1) == 1
     wallets.deploy(*nested("part", make("balance")), renamed={"part.cents": "balance"})
     assert await wallets.book("balance", 1) == 901
+
+
+class Box[T](TypedDict, total=False):
+    content: T
+
+
+def first_item(inner: type) -> tuple[object, Callable]:
+    def part(state: list) -> dict:
+        state[:] = state or [{}]
+        return state[0]
+
+    return list[inner], part
+
+
+def under(key: str, kind: object) -> tuple[object, Callable]:
+    return kind, lambda state: state.setdefault(key, {})
+
+
+@pytest.mark.parametrize(
+    ("around", "path"),
+    [
+        (lambda inner: nested("part", inner), "part"),
+        (first_item, "*"),
+        (lambda inner: under("euro", dict[str, inner | None]), "*"),
+        (lambda inner: under("content", Box[inner]), "content"),
+    ],
+    ids=["field", "list", "dict", "generic"],
+)
+async def test_a_renamed_key_of_a_nested_typed_dict_holds_up_the_key(around, path) -> None:
+    """RUN-ENTITY-KEYS"""
+    old, part = around(as_typed_dict("cents"))
+    wallets = await holding(900, old, part=part)
+    wallets.deploy(*around(as_typed_dict("balance")))
+    advice = f'renamed={{"{path}.cents": "balance"}}'
+    assert advice in await wallets.problems()
+    with pytest.raises(Misconfigured, match="which its class lacks"):
+        await wallets.wallet.state(wallets.store, 1)
+    assert await wallets.book("balance", 1) is None
+    assert advice in await wallets.failure()
+    wallets.deploy(*around(as_typed_dict("balance")), renamed={f"{path}.cents": "balance"})
+    assert await wallets.retry() == [901]
+
+
+async def test_a_declared_rename_around_a_typed_dict_hides_none_inside() -> None:
+    old, part = nested("part", as_typed_dict("cents"))
+    wallets = await holding(900, old, part=part)
+    new = make_dataclass("Outer", [("cash", as_typed_dict("balance"), field(default_factory=dict))])
+    wallets.deploy(new, lambda state: state.cash, renamed={"part": "cash"})
+    assert await wallets.book("balance", 1) is None
+    wallets.deploy(new, lambda state: state.cash, renamed={"part": "cash"}, removed=["cash.cents"])
+    assert await wallets.retry() == [1]
+
+
+class Before(TypedDict, total=False):
+    cents: int
+    next: Before | None
+
+
+class After(TypedDict, total=False):
+    balance: int
+    next: After | None
+
+
+async def test_a_renamed_key_is_found_at_any_depth_of_a_class_that_contains_itself() -> None:
+    def third(state: dict) -> dict:
+        return state.setdefault("next", {}).setdefault("next", {}).setdefault("next", {})
+
+    wallets = await holding(900, Before, part=third)
+    wallets.deploy(After, third)
+    assert await wallets.book("balance", 1) is None
+    assert "'next.next.next.cents'" in await wallets.failure()
+
+
+async def test_twin_a_nested_typed_dict_may_describe_a_part_of_a_payload() -> None:
+    """RUN-ENTITY-KEYS: as after a rename, it has an unknown key and lacks a declared one."""
+    old, part = nested("part", as_typed_dict("points"))
+    wallets = await holding(900, old, part=part)
+    assert await wallets.book("cents", 1) == 901
+    wallets.deploy(*nested("part", as_typed_dict("points", "stars")))
+    assert await wallets.problems() == ""
+    assert await wallets.book("cents", 1) == 902
+
+
+async def test_twin_a_rollback_keeps_an_added_key_of_a_nested_typed_dict() -> None:
+    new, part = nested("part", as_typed_dict("cents", "points", "unused"))
+    wallets = await holding(900, new, part=part)
+    await wallets.book("points", 5)
+    wallets.deploy(*nested("part", as_typed_dict("cents", "unused")))
+    assert 'removed=["part.points"]' in await wallets.problems()
+    assert await wallets.book("cents", 1) == 901
+    wallets.deploy(new, part)
+    assert await wallets.book("points", 1) == 6
 
 
 async def test_a_field_that_has_moved_into_a_nested_class_holds_up_the_key() -> None:

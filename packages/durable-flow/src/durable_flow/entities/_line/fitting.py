@@ -10,8 +10,8 @@ async def check_line(records: Notes, declaration: Declaration) -> None:
     """Raises if this code cannot read the whole state, or a waiting message."""
     line = Line(records)
     if declaration.states is not None and (saved := line.saved()) is not None:
-        declaration.states.check_fields(records, saved["state"])
-        await declaration.states.open(records, saved["state"])
+        declaration.states.check_fields(records, saved)
+        await declaration.states.open(records, saved)
     for entry in records.entries(line.handled):
         _, message = open_letter(message_in(records[entry]))
         declaration.messages.unwrap(records.workflow, message)

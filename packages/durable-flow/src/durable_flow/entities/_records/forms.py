@@ -78,6 +78,7 @@ class Saved(TypedDict):
 
     state: object
     timers: list[Timer]
+    outline: NotRequired[Mapping[str, object]]  # the keys of its nested `TypedDict` classes
 
 
 class Memory(TypedDict):

@@ -71,10 +71,9 @@ class Handling:
         declaration = self._declaration
         # Read a fresh copy, since the function may change parts that parsing does not copy.
         saved = cast("RequestInput", self._records[keys.INPUT])["saved"]
-        stored = None if saved is None else saved["state"]
         state = None
         if declaration.states is not None:
-            state = await declaration.states.open(self._records, stored)
+            state = await declaration.states.open(self._records, saved)
         arrived_at = datetime.fromisoformat(self._given["at"])
         current = CurrentRequest(self._records, arrived_at, declaration.queue_of_calls)
         try:
@@ -178,7 +177,7 @@ class Handling:
         elif state is not None:
             report["saved"] = self._saved(state)
         elif self._given["saved"] is not None:  # a deploy has removed the state parameter
-            report["saved"] = Saved(state=self._given["saved"]["state"], timers=self._kept())
+            report["saved"] = {**self._given["saved"], "timers": self._kept()}
         return report
 
     def _kept(self) -> list[Timer]:
@@ -195,4 +194,4 @@ class Handling:
         timers = declaration.timers.after_request(self._records, stored, self._given, self._timer)
         timers += self._kept()
         is_unused = state.is_unchanged_default(stored) and not timers
-        return None if is_unused else Saved(state=stored, timers=timers)
+        return None if is_unused else declaration.states.as_saved(stored, timers)

@@ -22,6 +22,7 @@ from durable_core.engines.values import (
     unwrap,
 )
 from durable_flow.entities._sending.dropped import annotations_in
+from durable_flow.entities._state.declared_keys import KeyChanges
 from durable_flow.entities._state.fields import Path, differing_parts, lost_fields, without
 from durable_flow.entities._state.former_fields import EACH, FormerFields
 from durable_flow.runtime._interface.values import dropped_keys, stored_keys
@@ -34,6 +35,7 @@ class ClassChange:
         state: The instance that was read from `stored`.
         understood: The stored form of that instance.
         reread: Returns such a form for any stored state, or `None` if the class refuses it.
+        nested_keys: What has changed in the nested `TypedDict` classes.
     """
 
     def __init__(
@@ -44,14 +46,19 @@ class ClassChange:
         state: object,
         understood: object,
         reread: Callable[[object], object],
+        nested_keys: KeyChanges,
     ) -> None:
         self._declared = declared
         self._stored = stored
         self._state = state
         self._understood = understood
         self._reread = reread
-        self._undeclared = _undeclared_keys(declared, stored)
-        lost = dict.fromkeys([*self._undeclared, *lost_fields(stored, understood)])
+        self._added_keys = nested_keys.added
+        not_kept = dict.fromkeys(lost_fields(stored, understood))
+        # Inside a pydantic model, a `TypedDict` does not keep a key, and a validator may read it.
+        kept = [path for path in nested_keys.dropped if path not in not_kept]
+        self._undeclared = dict.fromkeys([*_undeclared_keys(declared, stored), *kept])
+        lost = self._undeclared | not_kept
         # computed fields may differ from one read to the next
         computed = computed_keys(type(state))
         self._lost = [
@@ -68,7 +75,8 @@ class ClassChange:
 
     def describe_nested_loss(self) -> str | None:
         """Returns advice if a nested class lacks a stored field, which a request cannot keep."""
-        return self._describe([path for path in self._lost if len(path) > 1], [])
+        nested = [path for path in self._lost if len(path) > 1 and path not in self._undeclared]
+        return self._describe(nested, [])
 
     def describe_loss(self) -> str | None:
         """Returns advice if there is any stored field that the class does not read."""
@@ -96,7 +104,7 @@ class ClassChange:
 
         The class is asked too, since it may leave its defaults out of the stored form.
         """
-        absent = list(lost_fields(self._understood, self._stored))
+        absent = [*lost_fields(self._understood, self._stored), *self._added_keys]
         if is_mapping(stored := self._stored):
             absent += [(key,) for key in keys_of(self._declared) if key not in stored]
         return list(dict.fromkeys(absent))
@@ -161,10 +169,7 @@ def _class_of(annotation: object) -> object:
 
 
 def _undeclared_keys(declared: object, stored: object) -> list[Path]:
-    """Returns the stored keys that a `TypedDict` state does not declare.
-
-    A nested `TypedDict` is not checked, since it often describes only a part of a payload.
-    """
+    """Returns the stored keys that a `TypedDict` state does not declare, at its top level."""
     if not lists_its_keys(declared):
         return []
     keys = set(keys_of(declared))

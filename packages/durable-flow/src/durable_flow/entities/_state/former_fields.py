@@ -5,7 +5,7 @@
     class that has the old one. The order of the entries does not matter.
 """
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from typing import cast
 
@@ -79,21 +79,28 @@ def _matches(pattern: _Pattern, path: Path) -> bool:
 
 def _owners_of(pattern: _Pattern, stored: object) -> Iterator[dict[str, object]]:
     """Yields each dict that has the field which a pattern names."""
-    first, *rest = pattern
-    parts: Collection[object] = ()
+    *outer, name = pattern
+    return (owner for _, owner in parts_at(outer, stored) if name in owner)
+
+
+def parts_at(
+    pattern: Sequence[str], stored: object, path: Path = ()
+) -> Iterator[tuple[Path, dict[str, object]]]:
+    """Yields each dict that a pattern leads to, with its path."""
+    parts: Iterable[tuple[str | int, object]] = ()
     if isinstance(stored, dict):
         fields = cast("dict[str, object]", stored)  # stored dicts have string keys
-        if first == EACH:
-            parts = fields.values()
-        elif first in fields and rest:
-            parts = [fields[first]]
-        elif first in fields:
-            yield fields
-    elif isinstance(stored, list) and first == EACH:
+        if not pattern:
+            yield path, fields
+        elif pattern[0] == EACH:
+            parts = fields.items()
+        elif pattern[0] in fields:
+            parts = [(pattern[0], fields[pattern[0]])]
+    elif isinstance(stored, list) and pattern and pattern[0] == EACH:
         # A stored list may hold any values.
-        parts = cast("list[object]", stored)
-    for part in parts:
-        yield from _owners_of(rest, part)
+        parts = enumerate(cast("list[object]", stored))
+    for name, part in parts:
+        yield from parts_at(pattern[1:], part, (*path, name))
 
 
 def _is_path(text: object) -> bool:

@@ -6,6 +6,8 @@
 [RUN-ENTITY-DEFAULT] If the class does not read a stored field that `removed=` does not name, and
     the stored state lacks a field of the class, the request fails before the function is called.
     `state` raises. `replay` reports such a stored field even if the state lacks none.
+[RUN-ENTITY-KEYS] For RUN-ENTITY-DEFAULT, a key of a nested `TypedDict` is a field if the code that
+    has stored the state declared it. Other keys of that dict are kept, and fail no request.
 [RUN-ENTITY-WHOLE] The next request gets the state that the function has left. If a part at any
     depth would come back changed, the request fails before anything is saved, and names the part.
     That includes excluded fields, attributes that are private or no fields, a subclass, the default
@@ -31,11 +33,12 @@ from durable_core.engines.values import fields_of, unwrap
 from durable_core.errors import Misconfigured, NotEncodable, NotParsed
 from durable_core.parsing import as_declared, check_parser, parsed
 from durable_flow.entities._errors import UnknownToThisCode
-from durable_flow.entities._records.forms import FIRST_STATE, line_of
+from durable_flow.entities._records.forms import FIRST_STATE, Saved, Timer, line_of
 from durable_flow.entities._request.draft import RequestNotes
 from durable_flow.entities._sending.dropped import annotations_in
 from durable_flow.entities._sending.messages import as_text, has_fields
 from durable_flow.entities._state.class_change import ClassChange, keys_of, lists_its_keys
+from durable_flow.entities._state.declared_keys import DeclaredKeys, KeyChanges
 from durable_flow.entities._state.fields import empty_dicts_in, lost_fields, with_defaults
 from durable_flow.entities._state.former_fields import FormerFields
 from durable_flow.entities._state.losses import Loss, Losses
@@ -109,28 +112,29 @@ class States:
         return parsed(workflow, "state", self.declared, self._former.rename(stored))
 
     def read_checked(
-        self, checkpointer: Checkpointer[Never], workflow: str, stored: object
+        self, checkpointer: Checkpointer[Never], workflow: str, saved: Saved
     ) -> object:
         """Parses a state for `Entity.state`. Raises `Misconfigured` if a field seems renamed."""
-        state = self.read(workflow, stored)
+        state = self.read(workflow, saved["state"])
         with suppress(NotEncodable):  # a state that cannot be stored again may still be read
-            change = self._compare(checkpointer, workflow, stored, state)
+            change = self._compare(checkpointer, workflow, saved, state)
             if (found := change.describe_rename()) is not None:
                 raise Misconfigured(self._explain(found))
         return state
 
-    def check_fields(self, records: RequestNotes, stored: object) -> None:
+    def check_fields(self, records: RequestNotes, saved: Saved) -> None:
         """Raises if the class does not read some stored field.
 
         `replay` calls this. It runs the newer code, so a rollback cannot explain the missing field.
         """
-        state = self.read(records.workflow, stored)
-        change = self._compare(records.checkpointer, records.workflow, stored, state)
+        state = self.read(records.workflow, saved["state"])
+        change = self._compare(records.checkpointer, records.workflow, saved, state)
         if (found := change.describe_loss()) is not None:
             raise UnknownToThisCode(self._explain(found))
 
-    async def open(self, records: RequestNotes, stored: object) -> OpenState:
+    async def open(self, records: RequestNotes, saved: Saved | None) -> OpenState:
         """Returns the state for a pass of a request."""
+        stored = None if saved is None else saved["state"]
         if FIRST_STATE in records:
             stored = records[FIRST_STATE]
         stored = self._former.rename(stored)
@@ -138,8 +142,9 @@ class States:
         understood = self._as_stored(records, state)
         foreign: dict[str, object] = {}
         differs = understood != stored  # either the state is new, or its class has changed
-        if differs or self._lists_its_keys:
-            self._refuse_change(records, stored, state, understood)
+        keys = self._compare_keys(stored, saved)
+        if differs or self._lists_its_keys or keys.dropped:
+            self._refuse_change(records, stored, state, understood, keys)
         if differs:
             if FIRST_STATE not in records and self._reread(records, stored) != understood:
                 first = records.as_stored("state", with_defaults(stored, understood))
@@ -162,6 +167,13 @@ class States:
         _refuse(records.workflow, self._shared.find_change(records.workflow, state.shared))
         _warn_of_size(records.workflow, stored)
         return stored
+
+    def as_saved(self, stored: object, timers: list[Timer]) -> Saved:
+        """Returns what a key keeps of a state that this code has stored."""
+        saved = Saved(state=stored, timers=timers)
+        if outline := DeclaredKeys(self.declared, stored).outline():
+            saved["outline"] = outline
+        return saved
 
     @cached_property
     def _classes(self) -> list[type]:
@@ -221,7 +233,12 @@ class States:
         return {str(name): fields[name] for *outer, name in lost if not outer}
 
     def _refuse_change(
-        self, records: RequestNotes, stored: object, state: object, understood: object
+        self,
+        records: RequestNotes,
+        stored: object,
+        state: object,
+        understood: object,
+        keys: KeyChanges,
     ) -> None:
         """Raises if a field seems renamed, or a nested class lacks a stored field.
 
@@ -231,12 +248,12 @@ class States:
             return
         self._former.check_unused(understood)  # `declared` has checked only the top level
         reread = partial(self._reread, records)
-        change = ClassChange(self.declared, self._former, stored, state, understood, reread)
+        change = ClassChange(self.declared, self._former, stored, state, understood, reread, keys)
         if (found := change.describe_rename() or change.describe_nested_loss()) is not None:
             raise UnknownToThisCode(self._explain(found))
 
     def _compare(
-        self, checkpointer: Checkpointer[Never], workflow: str, stored: object, state: object
+        self, checkpointer: Checkpointer[Never], workflow: str, saved: Saved, state: object
     ) -> ClassChange:
         """Compares a stored state with its class, for a caller that has no request's records."""
 
@@ -248,8 +265,17 @@ class States:
             return checkpointer.roundtrip(as_declared(self.declared, read))
 
         understood = checkpointer.roundtrip(as_declared(self.declared, state))
-        stored = self._former.rename(stored)
-        return ClassChange(self.declared, self._former, stored, state, understood, reread)
+        stored = self._former.rename(saved["state"])
+        keys = self._compare_keys(stored, saved)
+        return ClassChange(self.declared, self._former, stored, state, understood, reread, keys)
+
+    def _compare_keys(self, stored: object, saved: Saved | None) -> KeyChanges:
+        if saved is None or "outline" not in saved:
+            return KeyChanges([], [])
+        outline: object = saved["outline"]
+        with suppress(Misconfigured):  # the former class had both names, unlike this state
+            outline = self._former.rename(outline)
+        return DeclaredKeys(self.declared, stored).changes_since(outline)
 
     def _explain(self, found: str) -> str:
         return f"the state of entity {self._name!r} {found}"
