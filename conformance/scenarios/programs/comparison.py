@@ -13,7 +13,7 @@ from conformance.scenarios.programs.trial import Outcome, Trial
 from conformance.scenarios.programs.virtual_time import Endless, VirtualClock, virtual_time
 from durable_conformance.memory import Memory, MemoryDurable
 
-REFERENCE = Way("replayed and forked", has_cache=False, is_forked=True)
+REFERENCE = Way("replayed and forked", has_cache=False, is_forked=True, is_replayed=True)
 TWO_WORKERS = Way("two workers", workers=2)
 WAYS = (
     REFERENCE,

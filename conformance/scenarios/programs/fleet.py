@@ -26,6 +26,7 @@ class Way:
         is_plain: The workflow is a `def`.
         is_forked: Once the workflow has finished, it is forked before a random step.
         forces: A workflow that a deploy holds is forced, and not rolled back.
+        is_replayed: Each state that the trial sees has to pass `replay`.
     """
 
     name: str
@@ -36,6 +37,7 @@ class Way:
     is_plain: bool = False
     is_forked: bool = False
     forces: bool = False
+    is_replayed: bool = False
 
 
 class Fleet:

@@ -85,6 +85,8 @@ async def _interpret(play: Play, node: Node):
     if needs_loop and isinstance(play.real_run, _Awaitable):
         return play.real_run.blocking.call(lambda run: replace(play, real_run=run).node(node))
     try:
+        if play.world.has_new_patches and await play.run.patched(f"new {node.name}"):
+            await play.step(f"new {node.name}")
         await _changed_step(play, node)
         value = _take(await function(play, node))
     except (Cancelled, Suspended) as ending:

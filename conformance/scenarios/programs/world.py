@@ -53,6 +53,7 @@ class World:
 
     Attributes:
         is_forced: An operator has let a held workflow go on with the new code.
+        has_new_patches: Each node has a new step above it, behind `run.patched`.
         rolled_back: The ids of the workflows that have the old code again.
         attempts: How often the function of each step has begun.
         led_to: The path that last led to each step.
@@ -69,6 +70,7 @@ class World:
     store: Durable
     is_deployed: bool = False
     is_forced: bool = False
+    has_new_patches: bool = False
     rolled_back: set[str] = field(default_factory=set)
     faults: list[str] = field(default_factory=list)
     attempts: Counter[Call] = field(default_factory=Counter)

@@ -4,6 +4,7 @@ from typing import Never
 
 from durable_core import keys
 from durable_core.contract import Durable
+from durable_core.engines.values import is_dict
 from durable_flow.entities._records.roles import WHOLE_REQUEST, ignores_cancel, is_skipped
 from durable_flow.entities._request.endings import end_request
 from durable_flow.runtime._interface.records import Kind
@@ -25,6 +26,8 @@ class _OfEntity(Kind):
 
 
 class _Line(_OfEntity):
+    has_passes = False
+
     async def delete(self, store: Durable[Never], workflow: str, records: History) -> int:
         # This module loads jobs and workflows. It is imported here because every worker would
         # perform a `lazy import` when it starts.
@@ -40,6 +43,9 @@ class _Request(_OfEntity):
 
     def is_over(self, records: History) -> bool:
         return is_skipped(records)
+
+    def is_result(self, outcome: object) -> bool:
+        return not (is_dict(outcome) and list(outcome) == ["refused"])
 
     async def delete(self, store: Durable[Never], workflow: str, records: History) -> None:
         if keys.OUTCOME not in records:

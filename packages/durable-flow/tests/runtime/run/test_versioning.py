@@ -108,7 +108,7 @@ async def test_the_next_iteration_takes_the_new_path(shop):
     [
         ({}, (), (), True),
         ({"guard": "patched"}, (), (), True),
-        ({"charge": None}, (), ("charge",), True),
+        ({"charge": None}, (), ("charge",), False),
         ({"guard": "step"}, ("check",), ("charge",), False),
         ({"guard": "wait"}, ("checked",), ("charge",), False),
         ({"charge": "charge card"}, ("charge card",), ("charge",), False),

@@ -1,5 +1,6 @@
 """The workflow behind a job."""
 
+import asyncio
 import copy
 import re
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
@@ -12,7 +13,7 @@ from durable_core import Retry, Store, keys
 from durable_core.contract import Client, Durable, Recorded
 from durable_core.engines.values import as_queue, is_plain
 from durable_core.errors import Misconfigured, NotEncodable, NotParsed, shortened
-from durable_core.parsing import as_declared, signature_of
+from durable_core.parsing import as_declared, parsed, signature_of
 from durable_flow.context._carry import steps_carry
 from durable_flow.context._step_contexts import add_step_context, without_step_contexts
 from durable_flow.jobs._arguments.call import JobCall, UnnotedCalls
@@ -55,7 +56,12 @@ from durable_flow.limit._declared import (
 from durable_flow.limit._of_job import hold_for_job
 from durable_flow.runtime import Run
 from durable_flow.runtime._interface.holds import is_of_closed_limit
-from durable_flow.runtime._interface.later_runs import WAITING_PREFIX
+from durable_flow.runtime._interface.later_runs import (
+    WAITING_PREFIX,
+    calls_in,
+    last_joined,
+    start_of,
+)
 from durable_flow.runtime._interface.passes import trusted_hooks
 from durable_flow.runtime._interface.records import RESULT_NOT_STORED, is_input_to_judge
 from durable_flow.runtime._interface.steps import TransactionalStep
@@ -329,6 +335,24 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
 
     def _parse_input(self, workflow: str, stored: object) -> object:
         return self.arguments_in(workflow, stored)
+
+    async def _check_stored_calls(self, workflow: str, records: History) -> None:
+        """For `replay`: raises `NotParsed` unless the calls that have yet to run fit the job."""
+        calls = [records[keys.INPUT]] if keys.INPUT in records and STEP not in records else []
+        calls += [start_of(records, entry) for entry in calls_in(records, last_joined(records))]
+        for stored in calls:
+            if self.signature.runs_own_code and not self.is_async_job:
+                await asyncio.to_thread(self._bind_stored, workflow, stored)  # as in an attempt
+            else:
+                self._bind_stored(workflow, stored)
+
+    def _bind_stored(self, workflow: str, stored: object) -> None:
+        stored = copy.deepcopy(stored)
+        if self.signature.free_form and is_free_form(stored):
+            given = self.signature.read(workflow, stored)
+        else:
+            given = parsed(workflow, keys.INPUT, self._stored_input, stored)
+        self.signature.bind(workflow, given if isinstance(given, dict) else {})
 
     def _compared_input(self, workflow: str, stored: object) -> Mapping[str, object]:
         """Returns the arguments to compare with those of a repeated call.

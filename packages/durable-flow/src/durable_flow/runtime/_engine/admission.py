@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable, Collection
 from typing import Never, NoReturn
 
 from durable_core.contract import Wait
+from durable_core.errors import NotParsed
 from durable_flow.runtime._engine.added.lost_sagas import refusal_for_lost_saga
 from durable_flow.runtime._engine.added.required import RequiredCalls
 from durable_flow.runtime._engine.cancellation.cancellation import Cancellation
@@ -59,10 +60,15 @@ class Admission:
         """Makes each later call ask `guard` before it begins."""
         self.holds = guard
 
-    def begin_dry_run(self) -> DryRun:
+    def begin_dry_run(self, *, has_ended: bool) -> DryRun:
         """Starts a dry run, in which each stopped call checks whether a worker would hold it."""
-        self.dry_run = DryRun(self._required)
+        self.dry_run = DryRun(self._required, has_ended=has_ended)
         return self.dry_run
+
+    def note_misfit(self, refused: NotParsed) -> None:
+        """Tells a dry run that a call raises, because a stored value does not parse."""
+        if self.dry_run is not None:
+            self.dry_run.misfit = refused.key
 
     # Before a call begins
 
@@ -82,7 +88,9 @@ class Admission:
                 await self._calls.wait_for(call, gate)
             if self._calls.sagas is not None:
                 self._calls.sagas.admit(call)
-            if self.holds is None or (wait := await self.holds.admit(call)) is None:
+            if self.holds is None or self.dry_run is not None:
+                break
+            if (wait := await self.holds.admit(call)) is None:
                 break
             await self._calls.wait_for(call, wait)
         self._records.check_length(call.key)
@@ -124,6 +132,11 @@ class Admission:
         if (refusal := refusal_for_lost_saga(self._records, self._called)) is not None:
             self._order.abort(refusal)
             self._calls.state.raise_if_over()
+
+    async def stop_dry_run(self, call: Call) -> None:
+        """Ends a dry run's branch at a call that has begun, and that would use the store next."""
+        if self.dry_run is not None:
+            await self.stop(call)
 
     async def stop(
         self, call: Call, admit: Callable[[Call], Awaitable[None]] | None = None

@@ -7,6 +7,9 @@ An interceptor normally stops a new call before the engine checks whether to hol
 those checks come first. A call that a worker never holds, such as "told", gets a record in the copy
 of the history. Otherwise the replay would stop there, and not check the later calls.
 
+A dry run has no store. So it asks no guard for a slot, and a call has to get past `before_write` or
+`stop_dry_run` of `Admission` before it uses the store. Tests: `test_replay_unchanged.py`.
+
 Clauses: [RUN-REPLAY-HELD]
 """
 
@@ -18,12 +21,16 @@ class DryRun:
     """The part of the engine that only `replay` uses.
 
     Attributes:
+        has_ended: Whether the workflow has an outcome, so that no call can be new to it.
         waits: The calls without a record that would wait next, such as a sleep.
+        misfit: The key of a stored result or message that has not parsed.
     """
 
-    def __init__(self, required: RequiredCalls) -> None:
+    def __init__(self, required: RequiredCalls, *, has_ended: bool) -> None:
         self._required = required
+        self.has_ended: bool = has_ended
         self.waits: set[str] = set()
+        self.misfit: str | None = None
 
     async def admit_wait(self, call: Call) -> None:
         """Returns if a worker would begin a call that is neither a step nor a child."""

@@ -27,6 +27,7 @@ def reading_result(replay: Replay, stored: object) -> Generator[None]:
     try:
         yield
     except NotParsed as refused:
+        replay.admission.note_misfit(refused)
         is_refused = "refusal" in metadata_of(stored) or why_not_stored(stored) is not None
         if is_refused and keys.CANCEL not in replay.records:
             replay.order.abort(refused)

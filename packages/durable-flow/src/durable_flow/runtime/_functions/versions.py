@@ -98,7 +98,7 @@ def choose_version[F](function: F, workflow: str, records: History, beginning: B
     refusals: dict[int, str] = {}
     for version in preferred:
         try:
-            _read_input(versions[version], workflow, records)
+            read_input(versions[version], workflow, records)
         except NotParsed as refused:
             refusals[version] = f". Version {version}: {refused.reason}"
         else:
@@ -110,7 +110,8 @@ def choose_version[F](function: F, workflow: str, records: History, beginning: B
     raise VersionMissing(workflow, "that can read its input", function, "".join(refusals.values()))
 
 
-def _read_input(function: object, workflow: str, records: History) -> None:
+def read_input(function: object, workflow: str, records: History) -> None:
+    """Parses a run's input, if the function declares its type. Raises: `NotParsed`."""
     parse = getattr(function, "_parse_input", None)
     if parse is not None and keys.INPUT in records:
         parse(workflow, records[keys.INPUT])

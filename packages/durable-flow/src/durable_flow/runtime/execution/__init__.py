@@ -3,7 +3,7 @@
 | module | job |
 | --- | --- |
 | `_passes` | `resume` and `execute_pass` |
-| `replay_check` | checks a workflow function against a real history |
+| `replay_check`, `_replay` | checks a workflow function against a real history |
 | `ends` | waits for the end of a workflow that is no child |
 | `limits`, `_guarded` | what a limit needs besides the gate hook |
 | `_holds` | frees the slots of `run.hold` after a pass |

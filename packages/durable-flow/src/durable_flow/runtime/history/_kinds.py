@@ -23,6 +23,7 @@ class Kind:
     """The rules for an ordinary workflow. A feature overrides those that differ for its own.
 
     Attributes:
+        has_passes: Whether its waits are calls of a function, which a replay has to make again.
         screens_cancel: Whether `ignores_cancel` decides before each pass if a `cancel` applies. A
             running pass then does not see a new `cancel`, and a `cancel` drops no messages.
         name_of_whole: A name for `give_up=` that stands for the whole workflow, and not for a call.
@@ -31,6 +32,7 @@ class Kind:
         why_calls_are_left: The likely reason for such an early return, for the log.
     """
 
+    has_passes: bool = True
     screens_cancel: bool = False
     name_of_whole: str | None = None
     may_skip_cleanup: bool = False
@@ -48,6 +50,10 @@ class Kind:
     def is_over(self, records: History) -> bool:
         """Returns whether the feature has ended the workflow itself, so no function may run it."""
         return False
+
+    def is_result(self, outcome: object) -> bool:
+        """Returns whether an outcome is what the function has returned, and no kind of failure."""
+        return True
 
     async def delete(self, store: Durable[Never], workflow: str, records: History) -> int | None:
         """Runs first when a workflow of this kind is deleted.

@@ -87,6 +87,7 @@ class RevivedCall:
 
     async def execute(self, call: Call) -> None:
         """Revives the child if needed, and waits until its new end is recorded."""
+        await self._replay.admission.stop_dry_run(call)
         result = partial(self._durable.result, self._child)
         while True:
             await self._replay.admission.before_write(call)

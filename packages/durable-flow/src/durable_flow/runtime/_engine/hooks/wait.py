@@ -56,6 +56,7 @@ class WaitsOfPass:
         replay = self._replay
         await replay.admission.before_write(call)
         await replay.required.admit_wait(call)
+        await replay.admission.stop_dry_run(call)
         await replay.required.mark_if_inner(call)
         while isinstance(seen := await self._look(look), Pause):
             await self._pause(call, seen, other)

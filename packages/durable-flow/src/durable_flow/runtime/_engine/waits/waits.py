@@ -248,6 +248,7 @@ class Waits:
             # Track the error like a step's exception, because a corrected signal may follow.
             if not refused.fresh:
                 self._replay.track_error(refused, {key: refused})
+                self._replay.admission.note_misfit(refused)
             raise
         self.early.mark_read(key, self._side.line_of_wait())
         self._side.track_return(key)
@@ -407,6 +408,7 @@ class Waits:
             # Tag the error with this call, for the log and for the handling of a cancellation.
             mark_step(refused, key)
             refused.advice = _WRONG_MESSAGE
+            self._replay.admission.note_misfit(refused)
             raise
 
     async def _wait_for_messages(
@@ -426,6 +428,9 @@ class Waits:
         Test: `test_receive_none_is_looked_at_again_when_it_was_the_last_thing`.
         """
         key = call.key
+        dry_run = self._replay.admission.dry_run
+        if dry_run is not None and dry_run.has_ended and not (wait and timeout is None):
+            return Recorded(None, False)  # the workflow has returned before it recorded this read
         cancellation = self._replay.cancellation
         required = self._replay.required
         admit = required.admit_wait if wait and timeout is None else required.admit
