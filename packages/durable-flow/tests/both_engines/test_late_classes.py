@@ -2,6 +2,7 @@
 
 import importlib
 import sys
+from datetime import timedelta
 from textwrap import dedent, indent
 from uuid import uuid4
 
@@ -11,7 +12,8 @@ import durable_core
 import durable_flow.runtime
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import Finished
+from durable_core import DurableError, Finished
+from durable_flow.runtime.execution.replay_check import replay
 
 ERRORS = """
 import enum
@@ -30,7 +32,6 @@ def declined(kind):
 
 SHOP = """
 import asyncio
-from contextlib import suppress
 from durable_flow import Saga, workflow
 lazy import BANK, no_such_module
 
@@ -113,9 +114,10 @@ IN_BOTH = {
     return plan
     """,
     "uncaught": """
-    with suppress(*errors()):
+    try:
         await run.step("pay", pay)
-    return "ask"
+    except BANK.Declined:
+        return "ask"
     """,
     "after a step": """
     try:
@@ -240,6 +242,19 @@ async def test_the_wrong_branch_does_not_give_the_result(shop, engine):
     assert await shop.finish_after_restart(engine) == Finished("ask")
 
 
+@pytest.mark.parametrize("engine", [durable_core, FLOW], ids=["core", "flow"])
+async def test_resume_raises_once_before_the_wrong_branch_acts(shop, engine):
+    shop.deploy(catching("BANK.Declined"))
+    await shop.start(engine)
+    order, checkpointer = shop.restart().order, shop.store.checkpointer
+    await engine.signal(shop.store, "order/1", "seen", True)
+    holder = await checkpointer.claim("order/1", timedelta(hours=1), timedelta(minutes=1))
+    with pytest.raises(DurableError, match="has to run again"):
+        await engine.resume(checkpointer, holder, order)
+    assert (await engine.resume(checkpointer, holder, order)).value == "ask"
+    assert shop.module.done == ["ask"]
+
+
 async def test_a_plain_function_takes_the_same_branch(shop):
     plain = """
     @workflow
@@ -286,6 +301,14 @@ async def test_a_running_step_is_not_interrupted(shop):
     await shop.start(FLOW)
     assert await shop.finish_after_restart(FLOW) == Finished(None)
     assert shop.module.done == ["ship", "ask"]
+
+
+async def test_the_check_before_a_deploy_takes_the_same_branch(shop):
+    body = catching("BANK.Declined").replace('"refund"', 'await run.step("refund", do, "refund")')
+    shop.deploy(body)
+    await shop.start(FLOW)
+    replayed = await replay(shop.store, "order/1", shop.restart().order)
+    assert replayed.ok, replayed
 
 
 @pytest.mark.parametrize("engine", [durable_core, FLOW], ids=["core", "flow"])
