@@ -7,8 +7,8 @@ from outage import ONCE
 from asking import ask, hidden_fields
 from durable_console._service.actions.bulk import BulkJob
 from durable_console._service.reading.search import WorkflowFilter
-from durable_flow import Saga, StepFailed
-from durable_flow.runtime import signal, status
+from durable_flow import Saga, StepFailed, entity
+from durable_flow.runtime import Worker, signal, status
 
 OWES = "saga of 'checkout/1' owes 'undo: refund'"
 SAME_SITE = {"sec_fetch_site": "same-origin"}
@@ -64,6 +64,36 @@ async def test_the_page_refuses_a_fork_before_it_asks_and_has_a_box_to_force_it(
     assert not await exists(shop, "refunded/2")
     assert (await ask(shop.site, "/fork", hidden_fields(asked.text), **SAME_SITE)).status == 303
     assert await exists(shop, "refunded/2")
+
+
+async def test_the_advised_fork_has_force_if_it_needs_that(shop):
+    async def notified(run):
+        await run.step("charge", shop.call, "charge")
+        try:
+            await run.step("ship", shop.call, "ship", failures=(ConnectionError,))
+        except StepFailed:
+            await run.step("notify", shop.call, "notify")
+            raise
+
+    shop.functions["notified"] = notified
+    await shop.fail("notified/1")
+    shop.down.clear()
+    advice = await shop.cli("show notified/1 --full")
+    assert "--before ship --force" in advice
+    await shop.follow(advice, "fork")
+    assert shop.done == ["charge", "notify", "ship"]
+
+
+async def test_a_script_erases_a_key_inside_a_saga_only_with_force(shop):
+    @entity
+    async def cart(run, item: str, items: list[str]) -> None:
+        await shop.functions["checkout"](run)
+
+    await cart.send(shop.store, 1, "book", once="first")
+    await Worker(shop.store).settle([cart])
+    assert "saga of 'cart/1/first' owes" in await shop.cli("delete cart/1 --yes", 1)
+    await shop.cli("delete cart/1 --yes --force")
+    assert not await exists(shop, "cart/1/first")
 
 
 async def test_twin_a_run_without_a_handled_failure_has_no_such_box(shop):

@@ -1,6 +1,5 @@
 """`delete` needs `force` to drop an undo."""
 
-
 import pytest
 from saga_shop import Checkout, Shop
 from timed_family import ORDER
@@ -105,7 +104,7 @@ async def cart(run: Run, item: str, items: list[str]) -> None:
     await buy(run)
 
 
-@pytest.mark.parametrize("target", [(order, 1), ("cart/1/first",)])
+@pytest.mark.parametrize("target", [(order, 1), (cart, 1), ("cart/1/first",)])
 def test_each_client_refuses_before_it_changes_a_workflow_a_key_or_a_request(target, tmp_path):
     """RUN-DELETE-OWED"""
     with BlockingClient(f"sqlite:///{tmp_path}/store.db") as client:

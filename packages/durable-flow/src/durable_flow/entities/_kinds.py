@@ -5,6 +5,7 @@ from typing import Never
 from durable_core import keys
 from durable_core.contract import Durable
 from durable_core.engines.values import is_dict
+from durable_flow.entities._records.forms import Line
 from durable_flow.entities._records.roles import WHOLE_REQUEST, ignores_cancel, is_skipped
 from durable_flow.entities._request.endings import end_request
 from durable_flow.runtime._interface.records import Kind
@@ -27,6 +28,10 @@ class _OfEntity(Kind):
 
 class _Line(_OfEntity):
     has_passes = False
+
+    def delegate(self, records: History) -> str | None:
+        line = Line(records)
+        return line.turn["request"] if line.turn is not None and line.report is None else None
 
     async def delete(self, store: Durable[Never], workflow: str, records: History) -> int:
         # This module loads jobs and workflows. It is imported here because every worker would

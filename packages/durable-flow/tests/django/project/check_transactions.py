@@ -13,7 +13,7 @@ from durable_core import Finished, GiveUp, Retry
 from durable_core.errors import Misconfigured
 from durable_flow import workflow
 from durable_flow.django import atomic, client, store_url
-from durable_flow.runtime import checkpoint, last_checkpoint
+from durable_flow.runtime import Worker, checkpoint, last_checkpoint
 from durable_flow.runtime.history.messages import replies_of
 from durable_flow.saga import Saga
 
@@ -183,6 +183,24 @@ def test_a_step_manages_workflows_in_its_transaction(ending, failed, commits):
 
     assert (ending(manages) == Finished(None)) == commits
     assert_is_managed(failed, commits)
+
+
+def test_a_request_drops_an_undo_only_with_force():
+    async def nothing() -> None:
+        pass
+
+    async def checkout(run):
+        async with Saga(run) as saga:
+            saga.undo("refund", nothing)
+            await run.awaiting("in stock", bool)
+
+    client.start("checkout/1")
+    client.call(lambda store: Worker(store).settle({"checkout": checkout}))
+    with transaction.atomic():
+        with pytest.raises(ValueError, match="owes 'undo: refund'"):
+            client.delete("checkout/1")
+        assert client.delete("checkout/1", force=True)
+    assert client.status("checkout/1") is None
 
 
 @pytest.mark.parametrize("commits", [False, True])

@@ -15,8 +15,7 @@ from durable_console._web.axis import Axis
 from durable_console._web.pages import Alike, Bar, drawn, visible, worker_names
 from durable_console._web.presenters.inline import ago, clipped, span
 from durable_flow._timeline.timeline import PassSeen, Row
-from durable_flow.fork._compensated import may_need_force
-from durable_flow.fork._fork import fork_points
+from durable_flow.fork._fork import fork_points, may_need_force
 
 _NARROWEST_BAR = 1.0  # a narrower bar is drawn as a dot
 _NARROWEST_PASS = 0.5

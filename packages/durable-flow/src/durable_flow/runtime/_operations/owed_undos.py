@@ -11,6 +11,7 @@ from durable_core import keys
 from durable_core.contract import Durable
 from durable_core.engines.records import History
 from durable_core.errors import NotParsed
+from durable_flow.runtime.history._kinds import kind_of
 from durable_flow.runtime.history._sagas import SIGNS, owed_undos
 
 
@@ -31,6 +32,8 @@ async def find_owed[E](store: Durable[E], workflow: str, records: History) -> Ow
     """Returns an undo that deleting a workflow would drop, if there is one."""
     if keys.OUTCOME in records or keys.DELETING in records:
         return None
+    if (delegate := kind_of(records).delegate(records)) is not None:
+        return await find_owed(store, delegate, await store.checkpointer.load(delegate))
     try:
         undos = owed_undos(records) if any(sign in records for sign in SIGNS) else []
     except NotParsed:

@@ -55,6 +55,10 @@ class Kind:
         """Returns whether an outcome is what the function has returned, and no kind of failure."""
         return True
 
+    def delegate(self, records: History) -> str | None:
+        """Returns the workflow that is doing this one's work, and that is deleted with it."""
+        return None
+
     async def delete(self, store: Durable[Never], workflow: str, records: History) -> int | None:
         """Runs first when a workflow of this kind is deleted.
 
