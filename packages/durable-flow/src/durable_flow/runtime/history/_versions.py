@@ -8,15 +8,18 @@ from typing import NamedTuple
 
 from durable_core import keys
 from durable_core.contract import Listed, Wait
-from durable_core.engines.records import BACKOFF, History
+from durable_core.engines.records import BACKOFF, TRIED, History
 from durable_core.history.sealing import CODEC_NOTE
 from durable_flow.runtime.history._arrival import AWAITS_PARENT
 from durable_flow.runtime.history._interruptions import is_interruptions_key
 from durable_flow.runtime.history._numbered import RESERVATION, STARTER
-from durable_flow.runtime.history._order import recorded_version
+from durable_flow.runtime.history._order import VERSION, order_key, recorded_version
 from durable_flow.runtime.history._records import OVERDUE_STEP, RUNNING_STEP
 from durable_flow.runtime.history._revivals import NEEDS_REVIVE, REVIVED
 from durable_flow.runtime.history._traces import POSTPONED, needs_first_version
+
+VERSION_KEYS = (VERSION, order_key(2))
+"""The records that show a version above 1. Of all others, only the key counts here."""
 
 _OF_FAILURES = (keys.BEGAN, BACKOFF, keys.DETAILS, keys.REVIVABLE, NEEDS_REVIVE, REVIVED)
 _OF_STARTS = frozenset({keys.INPUT, keys.LIFE, keys.PARENT, RESERVATION, STARTER})
@@ -51,7 +54,7 @@ def _shows_function(key: str) -> bool:
     version.
     """
     is_before = key in _EXACTLY_BEFORE or key.startswith(_BEFORE_FUNCTION)
-    return not is_before or is_interruptions_key(key)
+    return not is_before or key.startswith(TRIED) or is_interruptions_key(key)
 
 
 def beginning_of(records: History, listed: Listed | None) -> Beginning:
