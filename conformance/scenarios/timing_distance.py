@@ -27,8 +27,8 @@ async def refund_v1(run: Run) -> None: ...
 
 
 @workflow(version=2)
-async def refund(run: Run, cents: int) -> None:
-    await run.sleep("wait", timedelta(seconds=2))
+async def refund(run: Run, seconds: int) -> None:
+    await run.sleep("wait", timedelta(seconds=seconds))
 
 
 @pytest.fixture(params=["redis", "postgres", "pgbouncer", "split"])
@@ -56,7 +56,7 @@ async def test_a_distant_worker_gets_what_the_near_ones_cannot_run(server, near)
         proxy.delay(requests=ONE_WAY, replies=ONE_WAY)
         if near == "version":  # only a run that has begun has a version
             for key in range(RUNS):
-                await refund.start(client, key, 1)
+                await refund.start(client, key, 5)
             await Worker(client).settle([refund])
         for _ in range(3 if near == "three" else 1):
             engine = durable_core.Worker if near == "core" else Worker
@@ -68,8 +68,8 @@ async def test_a_distant_worker_gets_what_the_near_ones_cannot_run(server, near)
         began = time.monotonic()
         if near == "both lack one":
             far.scheduler.give_way(timedelta(seconds=1))  # as if it had left some other workflow
-        for key in range(RUNS):
-            await refund.start(client, key, 1)
+        for key in range(0 if near == "version" else RUNS):
+            await refund.start(client, key, 0)
             await asyncio.sleep(0.3)
         results = await asyncio.gather(
             *(refund.result(client, key, wait=PATIENCE) for key in range(RUNS))

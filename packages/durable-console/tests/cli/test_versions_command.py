@@ -12,7 +12,7 @@ from durable_console._cli import main
 from durable_core.contract import Wait
 from durable_core.errors import GiveUp
 from durable_flow import Run, workflow
-from durable_flow.runtime import Worker, open
+from durable_flow.runtime import Worker, open, start
 from durable_flow.runtime.history import RUNNING_STEP
 
 
@@ -28,6 +28,9 @@ def order_of(version):
 
 
 v1, v2 = order_of(1), order_of(2)
+
+
+async def nothing(run): ...
 
 
 @pytest.fixture
@@ -66,7 +69,37 @@ async def announced(store):
 async def test_it_counts_the_unfinished_and_failed_runs_of_each_version(store, url):
     assert await counts(url) == [(1, 1, 1, None), (2, 1, 1, None), (None, 1, 0, None)]
     assert "new" in await durable(url, "versions")
+
+
+async def test_it_says_none_only_for_a_name_and_a_queue_that_exist(store, url):
+    await start(store, "refund/1")
+    await Worker(store).settle({"refund": nothing})
     assert await durable(url, "versions", "refund") == "none\n"
+    assert await durable(url, "versions", "refund/", "--queue", "default") == "none\n"
+    assert "name order_v1: omit it" in await durable(url, "versions", "order_v1", status=1)
+    assert "did you mean order?" in await durable(url, "versions", "Order", status=1)
+    assert "the queue mial" in await durable(url, "versions", "order", "--queue", "mial", status=1)
+
+
+async def test_a_name_that_only_a_worker_has_exists(url):
+    async with open(url) as store, Worker(store).running([v2]):
+        await announced(store)
+        assert await durable(url, "versions", "order") == "none\n"
+
+
+async def test_it_counts_an_id_that_is_only_the_name(url):
+    async with open(url) as store:
+        await start(store, "order", "waits")
+        await Worker(store).settle([v1])
+    assert await counts(url) == [(1, 1, 0, None)]
+
+
+async def test_doctor_names_a_version_that_no_worker_has_before_its_runs_are_due(store, url):
+    async with Worker(store).running([v1]):
+        await announced(store)
+        said = await durable(url, "doctor", status=1)
+    assert "has version 2 of order, which 1 run needs, such as order/2 waits" in said
+    assert "version 1 of" not in said
 
 
 async def test_it_counts_the_workers_of_each_version(store, url):

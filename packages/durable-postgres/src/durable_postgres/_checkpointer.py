@@ -170,6 +170,22 @@ class PostgresCheckpointer:
         rows = await self.connections.call(_sql.HAVING, (list(workflows), key))
         return [text(workflow) for (workflow,) in rows]
 
+    async def outlines(
+        self, workflows: Sequence[str], keys: Sequence[str], first: int, /
+    ) -> dict[str, dict[str, object]]:
+        """Returns each workflow's records under `keys`, and its `first` keys with `None`.
+
+        `durable versions` reads many runs with this. Raises: `NotParsed`.
+        """
+        arguments = {"workflows": list(workflows), "keys": list(keys), "first": first}
+        rows = await self.connections.call(_sql.OUTLINES, arguments, answer=READING)
+        outlines: dict[str, dict[str, object]] = {workflow: {} for workflow in workflows}
+        for row in rows:
+            workflow, key, stored = text(row[0]), text(row[1]), row[2]
+            value = None if stored is None else self.coding.decode(workflow, key, text(stored))
+            outlines[workflow][key] = value
+        return outlines
+
     async def mentioning(self, key: str, wanted: str, workflows: Sequence[str], /) -> Sequence[str]:
         """Implements `ValueSearch.mentioning`. [CKP-MENTIONING]"""
         (spelling,) = self.coding.spellings([wanted])

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from copy import copy
 from datetime import datetime, timedelta
 from functools import partial
+from itertools import batched
 
 from redis.exceptions import ResponseError
 
@@ -51,7 +52,7 @@ from durable_core.keys import (
 from durable_redis import _effect as effect
 from durable_redis import _footing, _slots
 from durable_redis._capacity import named
-from durable_redis._coding import RedisCodec, RedisCoding, entry_number, moment, number, parts
+from durable_redis._coding import RedisCodec, RedisCoding, entry_number, moment, number, parts, text
 from durable_redis._connection import Argument, Reply, as_bytes
 from durable_redis._describe import describe, prepare
 from durable_redis._effect import LuaEffect
@@ -214,6 +215,24 @@ class RedisCheckpointer:
             reply = parts(await self._server.run("having", keys, key, *asked))
             found += [one for one, has_key in zip(asked, reply, strict=True) if has_key == 1]
         return found
+
+    async def outlines(
+        self, workflows: Sequence[str], keys: Sequence[str], first: int, /
+    ) -> dict[str, dict[str, object]]:
+        """Returns each workflow's records under `keys`, and its `first` keys with `None`.
+
+        `durable versions` reads many runs with this. Raises: `NotParsed`.
+        """
+        outlines: dict[str, dict[str, object]] = {}
+        for partition, asked in self._by_partition(workflows).items():
+            names = self._layout.of_partition(partition)
+            for some in batched(asked, _SEARCHED_AT_ONCE, strict=False):
+                reply = await self._server.run("outlines", names, first, len(keys), *keys, *some)
+                for workflow, outline in zip(some, parts(reply), strict=True):
+                    first_keys, records = parts(outline)
+                    values = self._coding.values(workflow, records)
+                    outlines[workflow] = dict.fromkeys(map(text, parts(first_keys))) | values
+        return outlines
 
     async def mentioning(self, key: str, wanted: str, workflows: Sequence[str], /) -> Sequence[str]:
         """Implements `ValueSearch.mentioning`. [CKP-MENTIONING]"""

@@ -95,6 +95,20 @@ class SqliteCheckpointer:
         """Implements `RecordSearch.having`. [CKP-HAVING]"""
         return await self.connection.read(_records.having, key, workflows)
 
+    async def outlines(
+        self, workflows: Sequence[str], keys: Sequence[str], first: int, /
+    ) -> dict[str, dict[str, object]]:
+        """Returns each workflow's records under `keys`, and its `first` keys with `None`.
+
+        `durable versions` reads many runs with this. Raises: `NotParsed`.
+        """
+        rows = await self.connection.read(_records.outlines, workflows, keys, first)
+        outlines: dict[str, dict[str, object]] = {workflow: {} for workflow in workflows}
+        for workflow, key, stored in rows:
+            value = None if stored is None else self.coding.decode(workflow, key, stored)
+            outlines[workflow][key] = value
+        return outlines
+
     async def mentioning(self, key: str, text: str, workflows: Sequence[str], /) -> Sequence[str]:
         """Implements `ValueSearch.mentioning`. [CKP-MENTIONING]"""
         (spelling,) = self.coding.spellings([text])

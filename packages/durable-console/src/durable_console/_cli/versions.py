@@ -6,12 +6,17 @@ import click
 
 from durable_console._cli.options import (
     JSON_LINES,
+    Trouble,
     chosen_queue,
     print_json,
     takes_url_as,
     with_store,
 )
 from durable_console._cli.tables import table
+from durable_console._service.fleet.queues import read_backlogs
+from durable_console._service.fleet.workers import read_profiles
+from durable_console._service.reading.known_names import similar_names
+from durable_console._service.reading.search import WorkflowFilter, parse_name
 from durable_console._service.summaries.versions import (
     VersionReport,
     count_versions,
@@ -19,6 +24,7 @@ from durable_console._service.summaries.versions import (
 )
 from durable_console._service.text.formatting import grouped
 from durable_core import Store
+from durable_flow.runtime import status
 
 _HEAD = ("NAME", "VERSION", "QUEUE", "UNFINISHED", "FAILED", "WORKERS", "EXAMPLE")
 
@@ -33,13 +39,17 @@ async def versions(store: Store, name: str | None, as_json: bool) -> None:
 
     You can delete the function of an old version once it has no line here. The runs in the line
     `new` have not begun, and have no version yet. WORKERS counts the active workers that have the
-    version. The command reads the history of each run that it counts, so give a NAME in a large
-    store.
+    version. NAME is the workflow's name, as in its ids, which may differ from the function's.
 
     `durable versions order`
     """
-    runs = await list_needing_code(store, name or "")
-    if chosen_queue():
+    name = parse_name(name)
+    if name:
+        await _check_name(store, name)
+    if queue := chosen_queue():
+        await _check_queue(store, queue)
+    runs = await list_needing_code(store, name)
+    if queue:
         runs = [one for one in runs if not one.other_queue]
     rows = await count_versions(store, runs)
     if as_json:
@@ -47,6 +57,27 @@ async def versions(store: Store, name: str | None, as_json: bool) -> None:
             print_json(asdict(row))
     else:
         click.echo(table(_HEAD, list(map(_cells, rows))) if rows else "none")
+
+
+async def _check_name(store: Store, name: str) -> None:
+    """Refuses a name that no run or worker has, since "none" is the permission to delete code."""
+    if await store.workflows(prefix=f"{name}/", limit=1) or await status(store, name):
+        return
+    if any(name in (one.names or ()) for one in await read_profiles(store)):
+        return
+    similar = ", ".join(await similar_names(store, name))
+    advice = f"did you mean {similar}?" if similar else "omit it to count all names"
+    raise Trouble(f"no run or worker has the workflow name {name}: {advice}")
+
+
+async def _check_queue(store: Store, queue: str) -> None:
+    seen, _ = await read_backlogs(store)
+    known = {one.queue for one in (*seen, *await read_profiles(store))}
+    if queue in known or (await WorkflowFilter(queue=queue).page(store, 1)).workflows:
+        return
+    raise Trouble(
+        f"no unfinished run or worker has the queue {queue}: omit --queue to count all queues"
+    )
 
 
 def _cells(row: VersionReport) -> tuple[str, ...]:

@@ -1,15 +1,19 @@
 """Counts the runs that still need each version of a workflow function."""
 
-from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from itertools import batched
 from typing import NamedTuple
 
 from durable_console._service.fleet.workers import read_profiles
 from durable_console._service.reading import other_queues, queries
+from durable_console._service.reading.beginnings import read_beginnings
 from durable_core import Store, keys
 from durable_core.contract import Listed, WorkerProfile
-from durable_flow.runtime._interface.histories import Beginning, Inspection, has_version
+from durable_flow.runtime._interface.histories import Beginning, has_version
+
+_AT_ONCE = 1_000  # runs in one read
+_MOST_OF_STATE = 2_000  # runs that `find_missing_versions` reads
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,29 +44,61 @@ class _Group(NamedTuple):
     queue: str
 
 
-async def list_needing_code(store: Store, name: str) -> list[Listed]:
+@dataclass(slots=True)
+class _Tally:
+    example: str
+    is_example_bound: bool = False  # whether that run is tied to its version
+    unfinished: int = 0
+    failed: int = 0
+
+    def add(self, run: Listed, *, is_bound: bool) -> None:
+        if is_bound and not self.is_example_bound:
+            self.example, self.is_example_bound = run.workflow, True
+        if run.state == "failed":
+            self.failed += 1
+        else:
+            self.unfinished += 1
+
+
+async def list_needing_code(store: Store, name: str | None) -> list[Listed]:
     """Returns the unfinished and failed runs of a name, or of all names, in all queues."""
     # List all states in one scan. A scan for each state would miss workflows that change meanwhile.
     everything = queries.all_in(store, None, f"{name}/" if name else "")
-    return [one async for one in everything if one.state != "finished"]
+    runs = [one async for one in everything if one.state != "finished"]
+    if name == "":
+        return [one for one in runs if not queries.name_of(one.workflow)]
+    if name:  # a worker also gives the function an id that is only its name
+        bare = await store.workflows(prefix=name, limit=1)
+        runs += [one for one in bare if one.workflow == name and one.state != "finished"]
+    return runs
 
 
 async def count_versions(store: Store, runs: Iterable[Listed]) -> list[VersionReport]:
     """Reads the version of each run. Raises: `NotParsed` if the codec cannot read one."""
-    groups = defaultdict[_Group, list[Listed]](list)
-    bound = set[str]()  # the runs that are tied to their version
-    for one in runs:
-        if not one.workflow.startswith(keys.OWN_WORKFLOWS):
-            queue = one.other_queue or other_queues.own_queue(store)
-            records = await store.checkpointer.load(one.workflow)
-            beginning = Inspection(records).beginning(one)
-            if beginning.version is not None:
-                bound.add(one.workflow)
+    tallies: dict[_Group, _Tally] = {}
+    own_queue = other_queues.own_queue(store)
+    of_users = (one for one in runs if not one.workflow.startswith(keys.OWN_WORKFLOWS))
+    for batch in batched(of_users, _AT_ONCE, strict=False):
+        for one, beginning in zip(batch, await read_beginnings(store, batch), strict=True):
             version = _version_to_keep(beginning, one)
-            groups[_Group(queries.name_of(one.workflow), version, queue)].append(one)
-    profiles = await read_profiles(store) if groups else ()
-    reports = [_report(group, found, bound, profiles) for group, found in groups.items()]
+            group = _Group(queries.name_of(one.workflow), version, one.other_queue or own_queue)
+            if group not in tallies:
+                tallies[group] = _Tally(one.workflow)
+            tallies[group].add(one, is_bound=beginning.version is not None)
+    profiles = await read_profiles(store) if tallies else ()
+    reports = [_report(group, tally, profiles) for group, tally in tallies.items()]
     return sorted(reports, key=lambda one: (one.name, not one.version, one.version, one.queue))
+
+
+async def find_missing_versions(store: Store) -> tuple[list[VersionReport], bool]:
+    """Returns the versions that runs wait for, or will, and whether all runs were read."""
+    runs: list[Listed] = []
+    are_all = True
+    for state in "retrying", "due", "sleeping", "waiting":
+        page = await store.workflows(state=state, limit=_MOST_OF_STATE)
+        are_all = are_all and len(page) < _MOST_OF_STATE
+        runs += page
+    return [one for one in await count_versions(store, runs) if one.is_missing], are_all
 
 
 def _version_to_keep(beginning: Beginning, one: Listed) -> int | None:
@@ -75,18 +111,14 @@ def _version_to_keep(beginning: Beginning, one: Listed) -> int | None:
     return beginning.version or (1 if may_be_first else None)
 
 
-def _report(
-    group: _Group, runs: Sequence[Listed], bound: set[str], profiles: Sequence[WorkerProfile]
-) -> VersionReport:
+def _report(group: _Group, tally: _Tally, profiles: Sequence[WorkerProfile]) -> VersionReport:
     name, version, queue = group
     serving = [one for one in profiles if one.is_active and one.queue == queue]
     workers = None
     if version is not None and profiles:
         workers = sum(has_version(one, name, version) for one in serving)
-    example = next((one for one in runs if one.workflow in bound), runs[0]).workflow
     has_name = any(name in (one.names or ()) for one in serving)
-    is_missing = workers == 0 and has_name and example in bound
-    failed = sum(one.state == "failed" for one in runs)
+    is_missing = workers == 0 and has_name and tally.is_example_bound
     return VersionReport(
-        name, version, queue, len(runs) - failed, failed, workers, example, is_missing
+        name, version, queue, tally.unfinished, tally.failed, workers, tally.example, is_missing
     )

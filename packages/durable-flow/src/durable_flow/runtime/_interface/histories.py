@@ -21,7 +21,7 @@ lazy from durable_flow.runtime.history._traces import (
     step_in_trace,
     trace_without_step,
 )
-lazy from durable_flow.runtime.history._versions import Beginning
+lazy from durable_flow.runtime.history._versions import VERSION_KEYS, Beginning, beginning_of
 lazy from durable_flow.runtime.history.reader._fork import (
     LayerMarkers,
     records_of_fork,
@@ -75,6 +75,8 @@ __all__ = [  # noqa: RUF022 - by subject
     "step_in_trace",  # returns the step that a stored traceback names
     "trace_without_step",  # returns a traceback without the lines that name its step
     "in_words_of_jobs",  # rewords a stored message about the step of a job
+    "beginning_of",  # returns a `Beginning`, also from a part of a history
+    "VERSION_KEYS",  # the records whose values `beginning_of` reads
     "has_version",  # returns whether a worker has a version of a workflow function
     "split_mark",  # returns which queues share a worker's slots, and its plain profile
     # Forks

@@ -5,7 +5,6 @@ from datetime import datetime
 from functools import cached_property
 
 from durable_core import keys
-from durable_core.contract import Listed
 from durable_core.engines.records import History, read_caught
 from durable_core.errors import Misconfigured, NotParsed
 from durable_flow.runtime.history._cancellation import (
@@ -34,7 +33,7 @@ from durable_flow.runtime.history._revivals import (
     noted_steps,
     tried_since_revival,
 )
-from durable_flow.runtime.history._versions import Beginning, beginning_of, version_by_records
+from durable_flow.runtime.history._versions import version_by_records
 from durable_flow.runtime.history.reader._inspected_call import InspectedCall
 from durable_flow.runtime.history.reader._inspected_cancellation import InspectedCancellation
 from durable_flow.runtime.history.reader._reader import Reader
@@ -68,10 +67,6 @@ class Inspection(Reader):
     def version(self) -> int | None:
         """The version of the workflow function, or `None` if no record shows one."""
         return version_by_records(self._records)
-
-    def beginning(self, listed: Listed) -> Beginning:
-        """Returns how the run began. Only `listed` shows a first wait or step without a record."""
-        return beginning_of(self._records, listed)
 
     @property
     def delayed_by_message(self) -> datetime | None:
