@@ -308,6 +308,26 @@ async def test_a_revival_is_no_attempt(shop):
 
 
 @only_flow
+async def test_a_revival_in_the_turn_of_the_old_step_is_no_attempt(shop):
+    """RUN-HISTORY-OVERTAKEN"""
+
+    async def new(run):
+        name = "pay" if await run.patched("bank") else "charge"
+        try:
+            await shop.step(run, name, retry=Retry(attempts=1))
+        except core.StepFailed:
+            await shop.step(run, "alert")
+            raise
+
+    shop.down = {"pay"}
+    assert isinstance(await shop.work(new), Failed)
+    await shop.force()
+    await shop.work("charge packed?")
+    shop.down = set()
+    assert (await shop.work(new), shop.done) == (None, ["alert", "charge"])
+
+
+@only_flow
 async def test_a_checkpoint_passes_no_later_record(shop):
     """RUN-HISTORY-OVERTAKEN"""
 
@@ -518,6 +538,25 @@ async def test_twin_a_cleanup_on_the_way_out_stays_excused(shop, first):
     shop.down = set()
     shop.clock.advance(HOUR)
     assert await shop.work(new) == DONE
+
+
+async def test_twin_a_call_that_a_failing_pass_has_made_last_stays_excused(shop):
+    """RUN-HISTORY-FORCED"""
+
+    async def new(run):
+        if has_bug:
+            await shop.step(run, "alert")
+            raise KeyError("address")
+        await shop.step(run, "ship")
+
+    has_bug = False
+    await shop.work("alert packed?")
+    await shop.work(new)
+    await shop.force()
+    has_bug = True
+    await shop.work(new)
+    has_bug = False
+    assert (await shop.work(new), shop.done) == (DONE, ["alert", "ship"])
 
 
 async def test_a_force_that_no_worker_has_noted_excuses_all_until_the_next_pause(shop):
