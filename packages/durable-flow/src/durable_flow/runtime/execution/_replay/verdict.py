@@ -106,7 +106,7 @@ class Verdict[E]:
     def _describe_hold(self) -> str | None:
         if (held := self._dry.held) is None:
             return None
-        if not isinstance(held, HistoryLeft) or not self.new:
+        if not isinstance(held, HistoryLeft) or held.is_after_rollback or not self.new:
             return f"a worker would hold it: {reason_of(held)}"
         return (
             f"it makes the call {self.new[-1]!r}, which has no record, and has not reached "
