@@ -287,9 +287,21 @@ async def test_a_hold_outlasts_the_replay_of_an_answer_above_it(shop):
     await shop.work("approved? charge packed?")
     await shop.store.checkpointer.supply(ORDER, "approved", True)
     await shop.work("approved? charge packed?")
-    for _ in range(2):
-        await shop.work("approved? pay packed?")
+    await shop.work("approved? pay packed?")
+    # Stored histories may have this marker from a held pass.
+    await shop.store.checkpointer.supply(ORDER, "life:answered:approved", None)
+    await shop.work("approved? pay packed?")
     assert shop.done == ["charge"]
+
+
+@only_flow
+async def test_a_held_pass_that_reads_an_answer_lets_no_cancellation_skip_a_step(shop):
+    await shop.work("approved? charge packed?")
+    await shop.store.checkpointer.supply(ORDER, "approved", True)
+    await shop.work("approved? charge packed?")
+    await shop.work("approved? check charge packed?")
+    await flow.cancel(shop.store, ORDER)
+    assert "CancellationRefused" in (await shop.work("approved? check charge packed?")).reason
 
 
 async def test_a_revival_is_no_attempt(shop):
@@ -398,7 +410,9 @@ async def test_twin_a_rename_below_a_patch_is_told_to_use_a_patch(shop):
 async def test_the_check_refuses_the_same_patch_and_passes_its_new_name(shop, pay):
     new = await roll_back(shop, pay)
     renamed = shop.patched(f"{pay} packed? ship", "charge packed? ship", "bank 2")
-    assert not await replay(shop.store, ORDER, new, removed=["pay"])
+    refused = await replay(shop.store, ORDER, new, removed=["pay"])
+    assert not refused
+    assert "behind `run.patched`" not in str(refused)
     assert await replay(shop.store, ORDER, renamed, removed=["pay"])
 
 

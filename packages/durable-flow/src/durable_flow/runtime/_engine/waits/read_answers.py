@@ -33,15 +33,18 @@ class ReadAnswers:
         if not self._has_record_of_pass(key):
             self._unrecorded[key] = calls
 
+    @property
+    def has_unrecorded(self) -> bool:
+        """Whether `record` may have something to write."""
+        return bool(self._unrecorded)
+
     async def record(self, calls: Collection[str]) -> None:
         """Records that answers were read, unless the record of a later call already shows it.
 
         `calls` are the names of the workflow's calls, in order.
         """
-        if not self._unrecorded:
-            return
         records = self._records
-        earliest = min(self._unrecorded.values())
+        earliest = min(self._unrecorded.values(), default=0)
         count = len(calls)  # becomes the number of calls up to the last one with a record
         for name in reversed(list(calls)):
             if count <= earliest or self._has_record_of_pass(name):

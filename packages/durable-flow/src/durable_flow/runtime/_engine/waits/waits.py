@@ -266,9 +266,16 @@ class Waits:
         return _WRONG_ANSWER
 
     async def record_read_answers(self) -> None:
-        """Records which answers the workflow has read, when a pass ends before the workflow."""
+        """Records which answers the workflow has read, when a pass ends before the workflow.
+
+        Not while a recorded call lies ahead, which the next replay would then take for removed.
+        Test: `test_a_held_pass_that_reads_an_answer_lets_no_cancellation_skip_a_step`.
+        """
         interceptor = self._replay.interceptor
-        if interceptor is None or interceptor.records_as_worker:
+        may_record = interceptor is None or interceptor.records_as_worker
+        if not may_record or not self._read_answers.has_unrecorded:
+            return
+        if await self._replay.required.find_ahead() is None:
             await self._read_answers.record(self._replay.called)
 
     async def input[T](self, returns: Parser[T]) -> T:
