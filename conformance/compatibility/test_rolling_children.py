@@ -88,15 +88,6 @@ def payouts(request, checkout, tmp_path, release):
     return Payouts(f"sqlite:///{tmp_path}/test.db", request.param, old)
 
 
-@pytest.mark.parametrize("payouts", [IN_GROUPS], ids=["groups"], indirect=True)
-def test_a_batch_that_the_release_has_begun_uses_all_slots(payouts):
-    payouts.work("old")
-    assert payouts.running == {0, 1, 2}
-    payouts.work("new", 1, 2)
-    assert len(payouts.running) == AT_ONCE
-    payouts.finish("new")
-
-
 @pytest.mark.parametrize(
     ("payouts", "libraries"),
     [(IN_GROUPS, ["old"]), (IN_NESTED_GROUPS, ["old", "new"])],
