@@ -8,11 +8,11 @@ report    prints what the release reads from the store
 The fixtures hold their histories: leave the calls of the workflows as they are.
 """
 
-from typing import Never
+from typing import cast
 
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import die, run_command
-from durable_core import Durable
+from durable_core import Store
 from durable_flow.runtime import Run, Worker, signal, start, workflows
 
 PAYOUT = "pay_all/1"
@@ -50,7 +50,7 @@ class Payouts:
         await run.step("end", _note, self.ended, seller)
         return seller
 
-    async def release(self, store: Durable[Never], *sellers: int) -> None:
+    async def release(self, store: Store, *sellers: int) -> None:
         """Signals the children of these sellers, and runs what is due."""
         for child in await workflows(store, prefix="pay/", state="waiting"):
             if int(child.workflow.rpartition("/")[2]) in sellers:
@@ -65,7 +65,8 @@ async def _note(sellers: list[int], seller: int) -> None:
 async def work(layout: Layout, url: str) -> None:
     """Runs the workflows into their states, and kills this process."""
     payouts = Payouts()
-    async with layout.open(url) as store:
+    async with layout.open(url) as opened:
+        store = cast("Store", opened)  # each layout with a URL has a catalog
         await start(store, PAYOUT)
         await payouts.release(store)
         await payouts.release(store, 1, 2)

@@ -9,12 +9,12 @@ The fixtures hold their histories: leave the calls of the workflows as they are.
 """
 
 import asyncio
-from typing import Never
+from typing import cast
 
 from conformance.compatibility.desk import LEASE, Desk, check_markers
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import die, run_command
-from durable_core import Durable
+from durable_core import Store
 from durable_flow.runtime import Run, Worker, revive, signal, start, status
 
 # Each has saved "charge", which a deploy has renamed to "bill".
@@ -77,13 +77,13 @@ class Shop(Desk):
         await (posting if self.is_mended else asyncio.sleep(0))
         return "posted"
 
-    async def settle(self, store: Durable[Never]) -> None:
+    async def settle(self, store: Store) -> None:
         """Runs what is due."""
         functions = [self.order, self.freight, self.truck, self.letter]
         await Worker(store, name="worker", limit=1).settle(functions)
 
 
-async def reason_of(store: Durable[Never], workflow: str) -> str:
+async def reason_of(store: Store, workflow: str) -> str:
     """Returns the class of the error that a workflow is listed with."""
     listed = await status(store, workflow)
     assert listed is not None
@@ -93,7 +93,8 @@ async def reason_of(store: Durable[Never], workflow: str) -> str:
 async def work(layout: Layout, url: str) -> None:
     """Runs the workflows into their states, and kills this process."""
     shop = Shop()
-    async with layout.open(url, lease=LEASE) as store:
+    async with layout.open(url, lease=LEASE) as opened:
+        store = cast("Store", opened)  # each layout with a URL has a catalog
         for one in RENAMED, FORCED, FORCED_UNSEEN, ABANDONING, LATE:
             await start(store, one)
         await shop.settle(store)

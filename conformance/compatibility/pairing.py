@@ -42,7 +42,12 @@ async def main(sqlite_url: str, postgres_url: str, redis_url: str) -> None:
         durable_core.open(redis_url) as redis,
     ):
         split = SplitDurable(postgres.checkpointer, redis.scheduler)
-        stores = {"sqlite": sqlite, "postgres": postgres, "redis": redis, "split": split}
+        stores: dict[str, Durable] = {
+            "sqlite": sqlite,
+            "postgres": postgres,
+            "redis": redis,
+            "split": split,
+        }
         for name, store in stores.items():
             await _run(durable_core, store, f"order/core-{name}")
             await _run(durable_flow.runtime, store, f"order/flow-{name}")

@@ -9,7 +9,7 @@ The fixtures hold their histories: leave the states and the messages as they are
 """
 
 from dataclasses import dataclass, field
-from typing import Never, cast
+from typing import cast
 
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import die, run_command
@@ -76,7 +76,7 @@ _undeclared_wallet = entity(name="wallet", steps=False)(_book)
 async def work(layout: Layout, url: str) -> None:
     """Runs the keys into their states, and kills this process."""
     async with layout.open(url) as opened:
-        store = cast("Store[Never]", opened)  # each layout with a URL has a catalog
+        store = cast("Store", opened)  # each layout with a URL has a catalog
         for key in UNTOUCHED, RENAMED, HELD_UP:
             await former_wallet.send(store, key, 5, once="first")
         await Worker(store, name="worker").settle([former_wallet])

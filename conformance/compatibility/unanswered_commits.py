@@ -8,6 +8,7 @@ report    prints what the release reads from the store
 The fixtures hold their histories: leave the calls of the workflows as they are.
 """
 
+from typing import cast
 from unittest.mock import patch
 
 from conformance.compatibility.desk import LEASE, OUTAGE, Desk, check_markers
@@ -49,7 +50,8 @@ async def work(layout: Layout, url: str) -> None:
     """Cuts off the commit. The next pass kills this process."""
     shop = Shop()
     shop.passes_left = 1
-    async with layout.open(url, lease=LEASE) as store:
+    async with layout.open(url, lease=LEASE) as opened:
+        store = cast("Durable[object]", opened)  # the patch below takes any operation
         await start(store, UNDECIDED)
         with patch.object(store.checkpointer, "transact", side_effect=OUTAGE):
             await shop.settle(store)

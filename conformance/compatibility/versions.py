@@ -15,7 +15,7 @@ from conformance.compatibility.desk import LEASE, Desk, check_markers
 from conformance.compatibility.layouts import Layout
 from conformance.compatibility.writing import Bug, run_command
 from durable_core import Durable
-from durable_flow import workflow
+from durable_flow import Workflow, workflow
 from durable_flow.runtime import Run, Worker, signal, start
 from durable_flow.runtime.run import current
 
@@ -38,7 +38,7 @@ class Shop(Desk):
     async def settle(self, store: Durable[Never], *versions: int) -> None:
         """Runs a worker that has these versions."""
 
-        def of(version: int):
+        def of(version: int) -> Workflow[None, int]:
             @workflow(name="order", version=version)
             async def order(run: Run) -> int:
                 if run.workflow in self.broken:
