@@ -83,6 +83,14 @@ def test_a_version_whose_import_has_failed_is_not_imported(write):
     assert describe_workflows(load_workflows(["outlet"])) == "order"
 
 
+def test_a_version_in_the_main_script_counts_only_if_that_starts_the_worker(write):
+    write(outlet=declaring(1))
+    exec(declaring(2), {"__name__": "__main__"})
+    assert load_workflows(["outlet"], is_main_application=False)
+    with pytest.raises(Misconfigured, match="at __main__:order"):
+        load_workflows(["outlet"])
+
+
 def test_the_first_line_of_the_log_has_the_versions(write, caplog):
     write(outlet=declaring(1, "old") + declaring(2))
     caplog.set_level(logging.INFO)

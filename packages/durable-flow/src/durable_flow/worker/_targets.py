@@ -63,8 +63,13 @@ def import_target(target: str) -> object:
 
 
 @refusing_exit()
-def load_workflows(targets: Sequence[str]) -> dict[str, WorkflowFunction]:
-    """Returns the workflow functions of all targets by name. Raises: `Misconfigured`."""
+def load_workflows(
+    targets: Sequence[str], *, is_main_application: bool = True
+) -> dict[str, WorkflowFunction]:
+    """Returns the workflow functions of all targets by name. Raises: `Misconfigured`.
+
+    `is_main_application` says that `__main__` belongs to the application, like a worker's script.
+    """
     searched: set[str] = set()
     found: dict[str, WorkflowFunction] = {}
     added: dict[tuple[str, int], WorkflowFunction] = {}
@@ -91,11 +96,11 @@ def load_workflows(targets: Sequence[str]) -> dict[str, WorkflowFunction]:
                 )
             found[name] = combined
     for name in sorted(searched):
-        _check_versions(name, found[name])
+        _check_versions(name, found[name], with_main=is_main_application)
     return found
 
 
-def _check_versions(name: str, function: WorkflowFunction) -> None:
+def _check_versions(name: str, function: WorkflowFunction, *, with_main: bool) -> None:
     """Refuses to overlook a version of a workflow that was found in a module.
 
     New runs would silently take the old code. To add the version instead could release code that
@@ -103,7 +108,7 @@ def _check_versions(name: str, function: WorkflowFunction) -> None:
     """
     if isinstance(function, (JobWorkflow, Entity)):  # these have no versions
         return
-    for version, place in sorted(imported_versions(name).items()):
+    for version, place in sorted(imported_versions(name, with_main=with_main).items()):
         if version not in versions_of(function):
             raise Misconfigured(
                 f"version {version} of the workflow {name!r} is imported, at {place}, but the "

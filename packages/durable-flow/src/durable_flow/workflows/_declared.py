@@ -23,7 +23,7 @@ def note_version(name: str, version: int, function: object) -> None:
     declarations.setdefault(name, {})[version] = declaration
 
 
-def imported_versions(name: str) -> dict[int, str]:
+def imported_versions(name: str, *, with_main: bool) -> dict[int, str]:
     """Returns the `module:function` of each version of a workflow whose module is imported.
 
     Python forgets a module whose import has failed, and so does this.
@@ -32,4 +32,5 @@ def imported_versions(name: str) -> dict[int, str]:
         version: f"{one.module_name}:{one.function_name}"
         for version, one in declarations.get(name, {}).items()
         if sys.modules.get(one.module_name) is one.module
+        if with_main or one.module_name != "__main__"
     }

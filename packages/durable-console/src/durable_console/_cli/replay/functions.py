@@ -50,7 +50,7 @@ def load_functions(targets: Sequence[str], *, serves_all: bool) -> Functions:
         framework = load_framework()
         if framework is not None and not targets:
             targets = framework.find_targets()
-        named = load_workflows(targets)
+        named = load_workflows(targets, is_main_application=False)
     except DurableError as error:
         raise Trouble(str(error)) from None
     except Exception as error:
