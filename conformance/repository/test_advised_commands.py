@@ -36,7 +36,7 @@ HARMLESS = {
     ("listing.py", "--failed contradicts --state …"),
     ("listing.py", "--group is for failures, not for --state …"),
     ("options.py", "--app … is a"),
-    ("replay.py", "stopped at --limit …"),
+    ("check.py", "stopped at --limit …"),
     ("_arguments.py", "--option … takes seconds"),
     ("recycling.py", "it has reached --max-runs …"),
     # The value is a number, base64, or one of our own words.

@@ -8,7 +8,7 @@ from durable_core import Store, keys
 from durable_flow.runtime import status
 
 # These load the engine, which no other command needs.
-lazy from durable_flow.runtime.execution._replay.inputs import why_unreadable
+lazy from durable_flow.runtime._interface.passes import why_unreadable
 lazy from durable_flow.schedule import schedules
 lazy from durable_flow.schedule._reading import latest_state
 lazy from durable_flow.schedule._records import run_id

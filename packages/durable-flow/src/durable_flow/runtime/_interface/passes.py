@@ -12,6 +12,7 @@ lazy from durable_flow.runtime._introspection.lazy_imports import finish_own_imp
 lazy from durable_flow.runtime._introspection.threads import frames_of_thread
 lazy from durable_flow.runtime._introspection.unwinding import unnoticed
 lazy from durable_flow.runtime._turns_of import turns_of
+lazy from durable_flow.runtime.execution._replay.inputs import why_unreadable
 lazy from durable_flow.runtime.hooks._relay import Ended, Obstacle, Relay
 lazy from durable_flow.runtime.run._run import trusted_hooks
 
@@ -24,6 +25,7 @@ __all__ = [  # noqa: RUF022 - by subject
     "versions_of",  # returns each version that `combine` has merged into a function
     "combine",  # returns one function for two versions of a workflow
     "as_first_version",  # returns a function that records no version, for test tools
+    "why_unreadable",  # returns why no version could read an input, for `durable replay`
     # A workflow function in another thread
     "Relay",  # what a pass has to know of the thread that runs its workflow function
     "Ended",  # raised in a task that still uses a pass that is over
