@@ -115,6 +115,33 @@ async def test_only_the_workflow_that_kills_its_process_fails(site, store):
     assert site.deaths == 6
 
 
+async def test_a_pass_that_each_new_process_repeats_keeps_the_count_of_crashes(site, store):
+    """RUN-WORK-SUSPECT, RUN-CAUGHT-LOADED"""
+    loaded = []
+
+    def import_errors():
+        if not loaded:
+            loaded.append(type("Oversized", (ValueError,), {}))
+        return loaded[0]
+
+    async def inspect() -> None:
+        raise import_errors()()
+
+    async def upload(run):
+        try:
+            await run.step("inspect", inspect)
+        except import_errors():
+            await site.upload(run)
+
+    await core.start(store, "upload/1")
+    for _ in range(8):
+        await site.run_process([upload])
+        if loaded:
+            loaded.pop().__qualname__ = "Gone"
+    assert site.deaths == 6
+    assert "kills its process" in (await core.result(store, "upload/1")).reason
+
+
 async def test_suspects_run_a_quarter_at_a_time(site, store):
     """RUN-WORK-NEIGHBOURS: the next group begins as soon as the last has ended."""
     for number in range(8):

@@ -145,13 +145,14 @@ class CrashLoops:
             return None
         return max(turn.holder.at - turn.delivery.due, timedelta(0)) + self._lease
 
-    async def excuse(self, holder: Pass) -> None:
+    async def excuse(self, holder: Pass, *, is_outdated: bool = False) -> None:
         """Keeps a pass from counting as a crash, as its process may be killed by a shutdown."""
         if (lapses := self._marked.pop(holder, None)) is None:
             return
         key = f"{began_key(holder.token)}, stopped"
+        marker = requeue_record(lapses, is_outdated=is_outdated)
         with suppress(Exception, Fenced):  # the pass itself will notice an outage or a lost claim
-            await self._store.checkpointer.record(holder, key, requeue_record(lapses))
+            await self._store.checkpointer.record(holder, key, marker)
 
     def inherit_uptime(self, seconds: float) -> None:
         """Adds the crash-free time of earlier worker processes to this process's uptime."""

@@ -3,6 +3,8 @@
 A marker is valid only until a pass records something else.
 """
 
+from collections.abc import Iterator
+
 from durable_core import keys
 from durable_core.contract import Value
 from durable_core.history._formats import BACKOFF, History
@@ -31,16 +33,24 @@ def began_key(token: int) -> str:
 
 def crash_count(records: History) -> CrashCount | None:
     """Returns the last crash count, or `None` if the workflow has made progress since."""
-    match last_marker(records):
-        case {"lapses": int(lapses), "crashes": int(crashes)}:
-            return CrashCount(lapses, crashes)
-        case _:
-            return None
+    for marker in _valid_markers(records):
+        match marker:
+            case {"lapses": int(lapses), "crashes": int(crashes)}:
+                return CrashCount(lapses, crashes)
+            case {"outdated": True}:
+                continue
+            case _:
+                break
+    return None
 
 
-def requeue_record(lapses: int) -> dict[str, object]:
-    """Returns the marker of a pass that is requeued with its count of lease expiries."""
-    return {"requeued": lapses}
+def requeue_record(lapses: int, *, is_outdated: bool = False) -> dict[str, object]:
+    """Returns the marker of a pass that is requeued with its count of lease expiries.
+
+    It voids the crash count, unless the pass has ended with `ReplayOutdated`: that may happen in
+    each new process, before the step that kills it.
+    """
+    return {"requeued": lapses, "outdated": True} if is_outdated else {"requeued": lapses}
 
 
 def loss_record(records: History, lapses: int) -> dict[str, object]:
@@ -69,9 +79,12 @@ def unnoted_losses(records: History, lapses: int) -> int:
 
 def last_marker(records: History) -> object:
     """Returns the last `began:` record, or `None` if a pass has recorded something else since."""
+    return next(_valid_markers(records), None)
+
+
+def _valid_markers(records: History) -> Iterator[object]:
     for key in reversed(list(records)):
         if key.startswith(keys.BEGAN):
-            return records[key]
-        if not key.startswith(NO_PROGRESS):
+            yield records[key]
+        elif not key.startswith(NO_PROGRESS):
             break
-    return None

@@ -91,6 +91,7 @@ type Decision = Finish | Pause | Fail | HandBack
 # The decision for a workflow whose outcome is already stored. [RUN-JOB-ONE-COMMIT]
 FINISHED = Finish(None, None)
 SHUTTING_DOWN = HandBack("the worker is shutting down")
+OUTDATED = HandBack("the class of a replayed exception was loaded")  # [RUN-CAUGHT-LOADED]
 CLAIM_LOST = HandBack("the claim was lost", SOON, "lost")
 
 

@@ -51,6 +51,7 @@ from durable_flow.runtime.worker._cache.cache import Cache
 from durable_flow.runtime.worker._endings.decisions import (
     CLAIM_LOST,
     FINISHED,
+    OUTDATED,
     Decision,
     Fail,
     Finish,
@@ -222,8 +223,8 @@ class ActiveTurn[E]:
             decision = self._decide_after_loss(lost)
         except CommitUndecided:  # [RUN-TRANSACT-DECIDED]
             decision = HandBack("a commit got no answer")
-        except ReplayOutdated:  # [RUN-CAUGHT-LOADED]
-            decision = HandBack("the class of a replayed exception was loaded")
+        except ReplayOutdated:
+            decision = OUTDATED
         except Cancelled as cancelled:
             decision = Finish.cancelled(cancelled.reason)
         except KeyboardInterrupt as interrupt:
