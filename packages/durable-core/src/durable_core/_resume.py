@@ -24,6 +24,7 @@ from durable_core._values.plain_form import is_dict
 from durable_core.contract import Checkpointer, Finished, Pass, Wait
 from durable_core.engines.claim import ALIVE, BUDGET, Claim
 from durable_core.errors import Misconfigured, NeedsFlow, NotEncodable, shortened
+from durable_core.history._classes import ReplayOutdated
 from durable_core.parsing import signature_of
 from durable_core.run import Run
 
@@ -70,8 +71,17 @@ async def resume[E, T](
     check_function(body)
     refuse_counted_limits(checkpointer)
     now = time.monotonic()
-    history = Records(checkpointer, Claim(holder, budget, alive, time.monotonic, now, now))
-    history.add(await checkpointer.load(holder.workflow) if records is None else records)
+    claim = Claim(holder, budget, alive, time.monotonic, now, now)
+    while True:
+        history = Records(checkpointer, claim)
+        history.add(await checkpointer.load(holder.workflow) if records is None else records)
+        try:
+            return await _advance(history, body)
+        except ReplayOutdated:  # [RUN-CAUGHT-LOADED]
+            records = None
+
+
+async def _advance[E, T](history: Records[E], body: WorkflowFunction[E, T]) -> Outcome[T]:
     # The workflow has finished already, so the queue has delivered it twice.
     if keys.OUTCOME in history.values:
         # The cast holds because the outcome is the stored result of this function.

@@ -12,7 +12,7 @@ import durable_core
 import durable_flow.runtime
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
-from durable_core import DurableError, Finished
+from durable_core import Finished
 from durable_flow.runtime.execution.replay_check import replay
 
 ERRORS = """
@@ -243,14 +243,13 @@ async def test_the_wrong_branch_does_not_give_the_result(shop, engine):
 
 
 @pytest.mark.parametrize("engine", [durable_core, FLOW], ids=["core", "flow"])
-async def test_resume_raises_once_before_the_wrong_branch_acts(shop, engine):
+async def test_resume_takes_the_same_branch(shop, engine):
+    """RUN-CAUGHT-LOADED: a queue may use a new process for each call, so no retry would help."""
     shop.deploy(catching("BANK.Declined"))
     await shop.start(engine)
     order, checkpointer = shop.restart().order, shop.store.checkpointer
     await engine.signal(shop.store, "order/1", "seen", True)
     holder = await checkpointer.claim("order/1", timedelta(hours=1), timedelta(minutes=1))
-    with pytest.raises(DurableError, match="has to run again"):
-        await engine.resume(checkpointer, holder, order)
     assert (await engine.resume(checkpointer, holder, order)).value == "ask"
     assert shop.module.done == ["ask"]
 

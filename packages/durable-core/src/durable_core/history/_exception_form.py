@@ -5,8 +5,8 @@
     its own numbers and texts. If the class is not loaded, or cannot be instantiated, the nearest
     base class is used, with `StepFailed` in place of `Exception`.
 [RUN-CAUGHT-LOADED] If a pass has replayed an exception without one of its classes, and that class
-    is then loaded, the pass begins no further work and does not end the workflow. A worker repeats
-    the pass without counting a failure, and `resume` raises a `DurableError`.
+    is then loaded, the pass begins no further work and does not end the workflow. A worker or
+    `resume` repeats the pass. That counts no failure, and keeps the count of crashes.
 
 Nothing is imported or unpickled, and no constructor of an exception runs: a record must not be
 able to run code.

@@ -7,6 +7,7 @@ from typing import cast
 
 from durable_core import Completed, Outcome, Sleeping
 from durable_core.contract import Checkpointer, Durable, Finished, Pass
+from durable_core.engines.failures import ReplayOutdated
 from durable_core.engines.steps import folded
 from durable_core.errors import Cancelled, Swallowed
 from durable_core.keys import INPUT, check_duration
@@ -109,8 +110,13 @@ async def resume[E, T](
     known = Records(checkpointer, claim, records, observer)
     if force:
         await known.note(*force_request())
-    active = ActivePass(known, durable, interceptor=interceptor)
-    result = await _execute_and_withdraw(active, body)
+    while True:
+        active = ActivePass(known, durable, interceptor=interceptor)
+        try:
+            result = await _execute_and_withdraw(active, body)
+            break
+        except ReplayOutdated:  # [RUN-CAUGHT-LOADED]
+            known = Records(checkpointer, claim, await checkpointer.load(holder.workflow), observer)
     if not isinstance(result.outcome, Finished):
         if result.hidden and not inspect_only:
             raise Swallowed(holder.workflow, result.hidden)
@@ -140,6 +146,8 @@ async def _execute_and_withdraw[E, T](
     """
     try:
         result = await execute_pass(active, function)
+    except ReplayOutdated:  # the next pass still needs its slots
+        raise
     except Exception, Cancelled:
         await active.steps.limits.withdraw()
         # `resume` never retries a workflow, so its slots are not kept for a retry.
