@@ -238,7 +238,9 @@ class ActivePass[E]:
 
     def _admit(self, requests: Sequence[Request]) -> None:
         """Checks that the next call, or a gather's calls, may begin, and reserves the names."""
-        self._stop_if_outdated()
+        # A replayed call does nothing, and the search for a missing class is slow.
+        if any(request.key not in self.records.values for request in requests):
+            self._stop_if_outdated()
         self._raise_if_over()
         # The timer of an asyncio timeout is not recorded, so it would not outlive this pass.
         if self._task is not None and self._task.is_in_timeout:
