@@ -47,7 +47,8 @@ class Worker[E]:
         budget: How long a step may take. One that takes longer is cancelled, at the latest after
             twice the budget and two leases, and counts as a failed attempt of its workflow. A
             thread cannot be cancelled, so its workflow fails permanently, and the process can end
-            without it.
+            without it. But Python waits at its exit for `asyncio.to_thread`, so write blocking code
+            as a plain `def` step.
         retry: The backoff and the number of attempts for a workflow that raises.
         grace: How long the running workflows may continue at the end of `running`.
 
