@@ -21,8 +21,11 @@ def codes(names: str) -> frozenset[int]:
 
 _DENIED = codes("TRANSACTION SAVEPOINT ATTACH DETACH")
 # Which of the authorizer's two texts names the table. The other may name a column or an index. A
-# temporary table or view would hide the store's table of that name.
-_TABLE_IS_FIRST = codes("INSERT UPDATE DELETE DROP_TABLE CREATE_TEMP_TABLE CREATE_TEMP_VIEW")
+# temporary table or view would hide the store's table of that name, and `temp.name` makes one too.
+_TABLE_IS_FIRST = codes(
+    "INSERT UPDATE DELETE DROP_TABLE CREATE_TABLE CREATE_VIEW CREATE_VTABLE CREATE_TEMP_TABLE "
+    "CREATE_TEMP_VIEW"
+)
 _TABLE_IS_SECOND = codes(
     "ALTER_TABLE CREATE_INDEX DROP_INDEX CREATE_TRIGGER CREATE_TEMP_TRIGGER DROP_TRIGGER"
 )
