@@ -354,6 +354,27 @@ async def test_twin_a_rollback_keeps_an_added_key_of_a_nested_typed_dict() -> No
     assert await wallets.book("points", 1) == 6
 
 
+def with_optional_keys(inner: type, *names: str) -> tuple[object, Callable]:
+    keys = {"part": inner} | dict.fromkeys(names, int)
+    return under("part", TypedDict("Outer", keys, total=False))
+
+
+async def test_twin_a_rollback_goes_on_beside_a_key_that_has_never_had_a_value() -> None:
+    new, part = with_optional_keys(as_typed_dict("cents", "points"), "unused")
+    wallets = await holding(900, new, part=part)
+    await wallets.book("points", 5)
+    wallets.deploy(*with_optional_keys(as_typed_dict("cents"), "unused"))
+    assert await wallets.book("cents", 1) == 901
+
+
+async def test_a_key_that_has_moved_out_of_a_nested_typed_dict_holds_up_the_key() -> None:
+    old, part = with_optional_keys(as_typed_dict("cents", "points"))
+    wallets = await holding(900, old, part=part)
+    wallets.deploy(with_optional_keys(as_typed_dict("points"), "cents")[0])
+    assert await wallets.book("cents", 1) is None
+    assert "has no value for 'cents'" in await wallets.failure()
+
+
 async def test_a_field_that_has_moved_into_a_nested_class_holds_up_the_key() -> None:
     def outer(inner: type, *own: tuple[str, type, int]) -> type:
         return make_dataclass("Outer", [("part", inner, field(default_factory=inner)), *own])

@@ -53,7 +53,7 @@ class ClassChange:
         self._state = state
         self._understood = understood
         self._reread = reread
-        self._added_keys = nested_keys.added
+        self._nested_keys = nested_keys
         not_kept = dict.fromkeys(lost_fields(stored, understood))
         # Inside a pydantic model, a `TypedDict` does not keep a key, and a validator may read it.
         kept = [path for path in nested_keys.dropped if path not in not_kept]
@@ -104,8 +104,10 @@ class ClassChange:
 
         The class is asked too, since it may leave its defaults out of the stored form.
         """
-        absent = [*lost_fields(self._understood, self._stored), *self._added_keys]
-        if is_mapping(stored := self._stored):
+        absent = [*lost_fields(self._understood, self._stored), *self._nested_keys.added]
+        # For these the outline shows which keys are new, and which have just never had a value.
+        is_outlined = set(self._lost).issubset(self._nested_keys.dropped)
+        if is_mapping(stored := self._stored) and not is_outlined:
             absent += [(key,) for key in keys_of(self._declared) if key not in stored]
         return list(dict.fromkeys(absent))
 

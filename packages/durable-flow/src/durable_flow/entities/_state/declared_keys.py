@@ -35,7 +35,7 @@ class KeyChanges(NamedTuple):
 
 
 class DeclaredKeys:
-    """The keys that the class of a state declares for the nested dicts of one stored state."""
+    """The keys that the class of a state declares for the dicts of one stored state."""
 
     def __init__(self, declared: object, stored: object) -> None:
         self._stored = stored
@@ -46,6 +46,8 @@ class DeclaredKeys:
     def outline(self) -> Outline:
         """Returns what to store with the state. It is empty without a nested `TypedDict`."""
         outline: Outline = {}
+        if not any(self._keys):
+            return outline
         for pattern, keys in self._keys.items():
             part = outline
             for name in pattern:
@@ -60,7 +62,8 @@ class DeclaredKeys:
         for pattern, keys in self._keys.items():
             former = {key for _, part in parts_at(pattern, outline) for key in part}
             for path, part in parts_at(pattern, self._stored) if former != keys else ():
-                dropped += [(*path, key) for key in sorted(former - keys) if key in part]
+                if pattern:  # the top level needs no outline for this
+                    dropped += [(*path, key) for key in sorted(former - keys) if key in part]
                 added += [(*path, key) for key in sorted(keys - former) if key not in part]
         return KeyChanges(dropped, added)
 
@@ -69,7 +72,7 @@ class DeclaredKeys:
         inner: dict[str, list[object]] = {}
         for annotation in annotations:
             for name, declared, is_key in _parts_of(annotation):
-                if is_key and pattern:
+                if is_key:
                     self._keys.setdefault(pattern, set()).add(name)
                 if _has_typed_dict(declared) and declared not in inner.get(name, ()):
                     inner.setdefault(name, []).append(declared)
