@@ -5,6 +5,7 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from itertools import dropwhile
 from typing import cast
 
 from durable_core import keys
@@ -12,11 +13,13 @@ from durable_core.contract import Checkpointer, Finished, Pass, Recorded, Wait, 
 from durable_core.errors import Cancelled, Held, OutcomeUnknown
 from durable_flow.runtime._claim import Claim
 from durable_flow.runtime._engine.dry_run import DryRun
+from durable_flow.runtime._engine.order.overtaking import PositionNeeded
 from durable_flow.runtime._engine.records.records import Records
 from durable_flow.runtime.execution import BUDGET, ActivePass, StepInterceptor, execute_pass
 from durable_flow.runtime.execution._replay.stored import Stored
 from durable_flow.runtime.history import is_outcome_unknown
 from durable_flow.runtime.history._kinds import kind_of, with_cancel_ignored
+from durable_flow.runtime.history._order import KEEPS_POSITION, record_of_return
 from durable_flow.runtime.run import Run
 
 # How long the dry run waits for a branch that awaits something outside the run.
@@ -33,6 +36,7 @@ class DryPass[E]:
         has_timed_out: Whether the function has used up its time.
         has_decided_race: Whether a race has ended that the history leaves open, and its loser was
             at a patch. Nothing shows which begun calls lie below that patch.
+        out_of_reach: The recorded calls that may follow only once a stopped step has ended.
     """
 
     def __init__(self, store: object, checkpointer: Checkpointer[E], stored: Stored) -> None:
@@ -41,7 +45,7 @@ class DryPass[E]:
             history = with_cancel_ignored(history)
         records = _copy_records(checkpointer, replace(stored, history=history))
         self._waiting = stored.waiting
-        self._stopper = _Stopper(records, stored.waiting, self._note_cancelled)
+        self._stopper = _Stopper(records, stored.waiting, self._note_stopped, self._note_cancelled)
         self.active: ActivePass[E] = ActivePass(records, interceptor=self._stopper)
         self.active.replay.required.look_up_pauses_in(store)
         admission = self.active.replay.admission
@@ -51,6 +55,7 @@ class DryPass[E]:
         self.error: Exception | None = None
         self.has_timed_out: bool = False
         self.has_decided_race: bool = False
+        self.out_of_reach: set[str] = set()
         self._has_cancelled_patch = False
 
     async def execute(
@@ -69,6 +74,20 @@ class DryPass[E]:
             self.has_timed_out = deadline.expired()
             self.error = None if self.has_timed_out else error
 
+    def markers_for_next_pass(self) -> dict[str, Written]:
+        """Returns the new records with which a worker would now start over, if it would.
+
+        Clauses: [RUN-ORDER-RETRIED]
+        """
+        if not isinstance(self.error, PositionNeeded):
+            return {}
+        records = self.active.records
+        return {
+            key: Written(records[key], records.claim.now())
+            for key in records.since
+            if key.startswith((KEEPS_POSITION, keys.ORDER)) and key not in records.loaded
+        }
+
     def new_calls(self) -> tuple[str, ...]:
         """Returns the calls at which the pass has ended, except those that had begun before."""
         loaded = self.active.records.loaded
@@ -81,17 +100,33 @@ class DryPass[E]:
         return tuple(key for key in dict.fromkeys(stopped) if key not in begun)
 
     def has_lost_race(self, call: str) -> bool:
-        """Returns whether a call may lie below a patch, in a branch that has lost a recorded race.
+        """Returns whether a call may lie below a patch, in a branch that has lost a race.
 
             async def slow(run):
                 await run.patched("quote")  # added, and cancelled because another branch has won
                 await run.step("ask", ask)  # had begun, and the order says that it was cancelled
 
+        If the race has ended only in this pass, any of the parallel calls may have lost.
         Test: `test_a_patch_in_the_loser_of_a_race_fits`.
         """
-        skipped = self.active.replay.order.log.skipped
-        is_skipped = call in skipped or keys.EACH + call.rpartition(" ")[0] in skipped
-        return is_skipped and self._has_cancelled_patch
+        log = self.active.replay.order.log
+        losers = log.known if self.has_decided_race else log.skipped
+        is_loser = call in losers or keys.EACH + call.rpartition(" ")[0] in losers
+        return is_loser and self._has_cancelled_patch
+
+    def _note_stopped(self, key: str) -> None:
+        """Notes the calls that have followed the failure of a step, which a worker would now retry.
+
+            if quoting.done():  # the task's step has raised, and has no record
+                await run.step("report", report)  # recorded
+
+        Test: `test_a_step_whose_failure_a_recorded_call_has_needed_fits`.
+        """
+        call, loaded = self.active.calls.ordered_as(key), self.active.records.loaded
+        if self.active.replay.order.expects_return(call):
+            position = record_of_return(loaded, call)
+            later = dropwhile(lambda one: one != position, loaded)
+            self.out_of_reach.update(map(keys.call_of, later))
 
     def _note_cancelled(self, key: str) -> None:
         if key.startswith(keys.PATCH):
@@ -145,9 +180,14 @@ class _Stopper[E](StepInterceptor[E]):
     """
 
     def __init__(
-        self, records: Records[E], waiting: tuple[Wait, ...], on_cancelled: Callable[[str], None]
+        self,
+        records: Records[E],
+        waiting: tuple[Wait, ...],
+        on_stopped: Callable[[str], None],
+        on_cancelled: Callable[[str], None],
     ) -> None:
         self._records = records
+        self._on_stopped = on_stopped
         self._on_cancelled = on_cancelled
         self._open_waits = {wait.key for wait in waiting if wait.kind == "value"}
         self.stopped: list[str] = []
@@ -162,6 +202,7 @@ class _Stopper[E](StepInterceptor[E]):
             # An `at_most_once` step that has begun never runs again, so raise as every pass would.
             raise OutcomeUnknown(self._records.workflow, key)
         self.stopped.append(key)
+        self._on_stopped(key)
         return False
 
     def may_record(self, key: str) -> bool:

@@ -82,7 +82,8 @@ class Verdict[E]:
 
     def _is_wanted(self, call: str) -> bool:
         """Returns whether the function has to make a call that the workflow has made."""
-        return call not in self._removed and not self._dry.has_lost_race(call)
+        is_unseen = call in self._dry.out_of_reach or self._dry.has_lost_race(call)
+        return call not in self._removed and not is_unseen
 
     def _is_still_open(self, call: str) -> bool:
         """Like `_is_wanted`, for a call without a result, which a race may have ended just now."""
@@ -105,6 +106,8 @@ class Verdict[E]:
 
     def _describe_hold(self) -> str | None:
         if (held := self._dry.held) is None:
+            return None
+        if isinstance(held, HistoryLeft) and held.key in self._dry.out_of_reach:
             return None
         if not isinstance(held, HistoryLeft) or held.is_after_rollback or not self.new:
             return f"a worker would hold it: {reason_of(held)}"
