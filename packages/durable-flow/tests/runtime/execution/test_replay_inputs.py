@@ -20,11 +20,21 @@ class User:
     name: str
 
 
+@dataclass
+class CheckedUser:
+    """A plain job builds such an argument only inside its step."""
+
+    name: str
+
+    def __post_init__(self) -> None: ...
+
+
 def same(user: str) -> None: ...
 def with_default(user: str, language: str = "en") -> None: ...
 def with_required(user: str, language: str) -> None: ...
 def renamed(customer: str) -> None: ...
 def with_class(user: User) -> None: ...
+def with_checked(user: CheckedUser) -> None: ...
 async def async_with_required(user: str, language: str) -> None: ...
 
 
@@ -43,7 +53,7 @@ async def waiting(value):
     ("function", "fits"),
     [
         *((same, True), (with_default, True), (with_required, False), (renamed, False)),
-        *((with_class, False), (async_with_required, False)),
+        *((with_class, False), (with_checked, False), (async_with_required, False)),
     ],
 )
 async def test_the_arguments_of_a_waiting_job_have_to_fit(function, fits):
