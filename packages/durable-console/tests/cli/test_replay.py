@@ -85,6 +85,8 @@ def durable(tmp_path, monkeypatch):
         (["replayed_shop:order", "--limit", "1"], 0, "there are more"),
         (["replayed_shop:renamed"], 1, "nothing was checked"),
         (["replayed_shop:order", "ordre/"], 1, "no workflow whose id begins with ordre/"),
+        (["replayed_shop:both", "--queue", "mial"], 1, "other queues have 3 runs of this code"),
+        (["replayed_shop:renamed", "--queue", "new"], 0, "0 replayed, 0 incompatible"),
         (["replayed_shop:CENTS"], 1, "name a workflow, a list or dict of them, or a module"),
         (["replayed_shop"], 1, "has no workflows"),
         (["replayed_shop:nothing"], 1, "has no attribute 'nothing'"),
@@ -102,6 +104,8 @@ def test_an_active_schedule_needs_its_function(durable, tmp_path: Path) -> None:
             for name in "order", "report", "paused":
                 await schedule(store, name, "0 3 * * *", key=1)
             await pause(store, "paused/1")
+        async with durable_core.open(f"sqlite:///{tmp_path}/shop.db", queue="mail") as store:
+            await durable_flow.runtime.start(store, "refund/2")
 
     asyncio.run(fill())
     ended = durable("replayed_shop:both")

@@ -108,6 +108,12 @@ def test_a_line_that_would_hold_a_run_is_reported_without_a_stored_run(project, 
     assert summary == "0 replayed, 0 incompatible; 1 line that would hold a workflow"
 
 
+def test_a_line_of_an_ignored_workflow_is_not_reported(project):
+    project.write("flows", LEAVING + RIGHT)
+    assert project.replay("--ignore", project.name).exit_code == 0
+    assert project.replay("--ignore", f"{project.name}_right").exit_code == 1
+
+
 def test_a_line_in_an_older_version_or_in_a_helper_is_reported(project):
     project.write("helpers", LEAVING.replace("@workflow", "").replace("NAME", "unlock"))
     project.write(

@@ -13,10 +13,10 @@ from durable_console._cli.options import (
     with_store,
 )
 from durable_console._cli.tables import table
-from durable_console._service.fleet.queues import read_backlogs
+from durable_console._service.fleet.queues import is_queue_in_use
 from durable_console._service.fleet.workers import read_profiles
 from durable_console._service.reading.known_names import similar_names
-from durable_console._service.reading.search import WorkflowFilter, parse_name
+from durable_console._service.reading.search import parse_name
 from durable_console._service.summaries.versions import (
     VersionReport,
     count_versions,
@@ -46,8 +46,10 @@ async def versions(store: Store, name: str | None, as_json: bool) -> None:
     name = parse_name(name)
     if name:
         await _check_name(store, name)
-    if queue := chosen_queue():
-        await _check_queue(store, queue)
+    if (queue := chosen_queue()) and not await is_queue_in_use(store, queue):
+        raise Trouble(
+            f"no unfinished run or worker has the queue {queue}: omit --queue to count all queues"
+        )
     runs = await list_needing_code(store, name)
     if queue:
         runs = [one for one in runs if not one.other_queue]
@@ -68,16 +70,6 @@ async def _check_name(store: Store, name: str) -> None:
     similar = ", ".join(await similar_names(store, name))
     advice = f"did you mean {similar}?" if similar else "omit it to count all names"
     raise Trouble(f"no run or worker has the workflow name {name}: {advice}")
-
-
-async def _check_queue(store: Store, queue: str) -> None:
-    seen, _ = await read_backlogs(store)
-    known = {one.queue for one in (*seen, *await read_profiles(store))}
-    if queue in known or (await WorkflowFilter(queue=queue).page(store, 1)).workflows:
-        return
-    raise Trouble(
-        f"no unfinished run or worker has the queue {queue}: omit --queue to count all queues"
-    )
 
 
 def _cells(row: VersionReport) -> tuple[str, ...]:

@@ -3,7 +3,7 @@
 import inspect
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from functools import partial
 from pathlib import Path
 from types import CodeType, ModuleType
@@ -16,9 +16,10 @@ from durable_flow.runtime._interface.passes import versions_of
 _RULES_OF_HOLDS = ("DUR308", "DUR309")
 
 
-def find_holds(functions: Functions) -> Report:
+def find_holds(functions: Functions, ignored: Collection[str]) -> Report:
     """Applies the rules of `durable check` that foretell a hold to the code that a worker runs."""
-    versions = [one for named in functions.named.values() for one in versions_of(named).values()]
+    checked = [function for name, function in functions.named.items() if name not in ignored]
+    versions = [one for function in checked for one in versions_of(function).values()]
     inner = [_unwrap(function) for function in versions]
     packages = {_package_of(getattr(function, "__module__", "")) for function in inner}
     packages -= {"durable_core", "durable_flow"}  # a job's workflow function is the library's

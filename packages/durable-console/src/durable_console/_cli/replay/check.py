@@ -11,6 +11,7 @@ import click
 from durable_console._cli.options import Trouble, check_chosen_queue, chosen_queue, print_json
 from durable_console._cli.replay.functions import Function, Functions
 from durable_console._cli.replay.schedules import active_schedules, describe_unreadable_input
+from durable_console._service.fleet.queues import is_queue_in_use
 from durable_console._service.reading import queries
 from durable_console._service.text import formatting
 from durable_core import Store, keys
@@ -47,6 +48,7 @@ class Check:
         self._failed = 0
         self._failed_schedules = 0
         self._of_later_release = 0
+        self._elsewhere = 0  # workflows of this code that are not in the chosen queue
         self._left_out = Counter[str]()  # workflows that the code has no function for, by name
         self._stranded = Counter[str]()  # the part of `_left_out` that has not finished
         self._scheduled = Counter[str]()  # active schedules that have no function, by name
@@ -57,7 +59,10 @@ class Check:
             name = queries.body_of(one.workflow)
             if name in self._ignored or self._functions.is_failure_handler(name):
                 continue
-            if (function := self._functions.of(one.workflow)) is None:
+            function = self._functions.of(one.workflow)
+            if _is_elsewhere(one):
+                self._elsewhere += function is not None
+            elif function is None:
                 self._left_out[name] += 1
                 if one.state != "finished":
                     self._stranded[name] += 1
@@ -68,6 +73,14 @@ class Check:
                 await self._replay(store, one.workflow, function)
         if not prefix:
             await self._check_schedules(store)
+        # An empty queue may be new. But under a misspelled name, each deploy would pass.
+        if self._elsewhere and not await is_queue_in_use(store, chosen_queue()):
+            raise Trouble(
+                f"nothing was checked, because no unfinished run or worker has the queue "
+                f"{chosen_queue()}, and other queues have "
+                f"{formatting.count(self._elsewhere, 'run')} of this code: omit --queue to check "
+                "all queues"
+            )
         self._conclude()
 
     async def _check_schedules(self, store: Store) -> None:
@@ -158,7 +171,7 @@ async def _workflows_to_check(
     # List all states in one scan. A scan for each state would miss workflows that change meanwhile.
     async for one in queries.all_in(store, None, prefix):
         is_wanted = finished or one.state != "finished"
-        if is_wanted and not _is_elsewhere(one) and not one.workflow.startswith(keys.OWN_WORKFLOWS):
+        if is_wanted and not one.workflow.startswith(keys.OWN_WORKFLOWS):
             yield one
 
 

@@ -73,7 +73,7 @@ def replay(
     # Import before the event loop runs, as a worker does: a module may use Django's ORM or
     # `asyncio.run` on import.
     functions = load_functions(targets, serves_all=bool(prefix))
-    findings = _report_holds(functions, as_json=as_json)
+    findings = _report_holds(functions, ignored, as_json=as_json)
     check = Check(functions, ignored, removed, findings=findings, as_json=as_json)
     run = partial(check.run, prefix=prefix, finished=finished, limit=limit)
     use(url, queue, options, run, _find_project_store)
@@ -86,9 +86,9 @@ def _find_project_store() -> ProjectStore | None:
     return ProjectStore(framework.store_url(), framework.store_options())
 
 
-def _report_holds(functions: Functions, *, as_json: bool) -> int:
+def _report_holds(functions: Functions, ignored: Collection[str], *, as_json: bool) -> int:
     """Prints the lines at which a worker would hold a workflow, and returns their number."""
-    report = find_holds(functions)
+    report = find_holds(functions, ignored)
     for path, reason in sorted(report.errors.items()):
         click.echo(one_line(f"durable: cannot check {from_here(path)}: {reason}"), err=True)
     for finding in report.findings:

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from durable_console._service.fleet.state_counts import read_counts
-from durable_console._service.fleet.workers import Fleet, read_fleet
+from durable_console._service.fleet.workers import Fleet, read_fleet, read_profiles
 from durable_console._service.reading import estimates, queries
 from durable_console._service.reading.concurrency import together
 from durable_console._service.reading.search import UNFINISHED, WorkflowFilter
@@ -107,3 +107,10 @@ def _with_queues(store: Store, ability: str) -> Queues:
     if not offers(store, Queues):
         raise queries.unsupported(store, ability, Queues)
     return store
+
+
+async def is_queue_in_use(store: Store, queue: str) -> bool:
+    """Returns whether a queue has a worker, a pause or an unfinished run."""
+    seen, _ = await read_backlogs(store)
+    known = {one.queue for one in (*seen, *await read_profiles(store))}
+    return queue in known or bool((await WorkflowFilter(queue=queue).page(store, 1)).workflows)
