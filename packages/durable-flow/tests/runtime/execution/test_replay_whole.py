@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 from workbench import Workbench
 
-from durable_core import NotParsed, Retry, StepFailed
+from durable_core import GiveUp, NotParsed, Retry, StepFailed
 from durable_core.errors import Misconfigured
 from durable_flow import Saga
 from durable_flow.runtime import cancel, send, signal, start, status
@@ -263,3 +263,20 @@ async def test_removed_accepts_a_sleep_that_is_renamed_to_correct_it():
     bench = await stored(lambda run: run.sleep("trial", 300 * DAY))
     assert not await replay(bench.store, ID, lambda run: run.sleep("month", 30 * DAY))
     assert await replay(bench.store, ID, lambda run: run.sleep("month", 30 * DAY), removed="trial")
+
+
+@pytest.mark.parametrize("error", [GiveUp, KeyError])
+@pytest.mark.parametrize("is_patched", [True, False])
+async def test_a_run_that_has_failed_behind_a_patch_no_longer_needs_its_wait(error, is_patched):
+    """RUN-REPLAY-UNCHANGED"""
+
+    async def new(run):
+        if not is_patched or await run.patched("no sale"):
+            raise error("sold out")
+        await run.awaiting("closed", bool)
+
+    bench = await stored(steps())
+    await bench.store.scheduler.make_due(ID)
+    await bench.settle({"order": new}, retry=SLOWLY)
+    assert (await status(bench.store, ID)).reason.endswith(("sold out", "'sold out'"))
+    assert (await replay(bench.store, ID, new)).ok is is_patched

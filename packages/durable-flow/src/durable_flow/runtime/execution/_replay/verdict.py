@@ -191,8 +191,11 @@ class Verdict[E]:
     # Waits
 
     async def _find_missed_waits(self) -> tuple[str, ...]:
-        written = self._records.written
-        if any(key.startswith(keys.PATCH) and self._records[key] for key in written):
+        # A turn that has applied a patch and then failed has left the waits of the old code listed.
+        error = self._dry.error
+        is_repeated = error is not None and is_known_failure(self._stored, error)
+        recent = self._records if is_repeated else self._records.written
+        if any(key.startswith(keys.PATCH) and self._records[key] for key in recent):
             return ()  # a new patch that applies may replace the waits
         waits = (wait for wait in self._stored.waiting if wait.key not in self._stored.listed_steps)
         calls = dict.fromkeys(keys.call_of(wait.key) for wait in waits)
