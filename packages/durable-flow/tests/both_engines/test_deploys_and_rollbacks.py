@@ -118,6 +118,39 @@ async def test_a_patch_does_not_rename_a_step_that_has_raised(shop, retry):
     assert (await shop.work(shop.patched("pay", "charge")), shop.done) == (DONE, ["charge"])
 
 
+@pytest.fixture
+def without_notes(monkeypatch):
+    """Hides the notes of begun steps, which a stored history may lack."""
+    monkeypatch.setattr("durable_core.history._traces._steps_tried_in", lambda *_: iter(()))
+
+
+@pytest.mark.parametrize("retry", [FOREVER, Retry(attempts=1)], ids=["retrying", "failed"])
+@pytest.mark.usefixtures("without_notes")
+async def test_a_patch_counts_a_step_that_only_the_failure_names(shop, retry):
+    """RUN-PATCHED-BEGUN"""
+    shop.down = {"charge"}
+    await shop.work("charge ship", retry)
+    shop.down = set()
+    await flow.revive(shop.store, ORDER)
+
+    async def new(run):
+        await shop.patched("pay", "charge")(run)
+        await shop.patched("send", "ship", patch="carrier")(run)
+
+    assert await replay(shop.store, ORDER, new)
+    assert (await shop.work(new), shop.done) == (DONE, ["charge", "send"])
+
+
+@pytest.mark.usefixtures("without_notes")
+async def test_the_check_counts_that_step_also_once_its_retry_is_due(shop):
+    """RUN-REPLAY-WHOLE"""
+    shop.down = {"charge"}
+    await shop.work("charge")
+    shop.clock.advance(HOUR)
+    assert (await flow.status(shop.store, ORDER)).state == "due"
+    assert (await replay(shop.store, ORDER, shop.code("pay"))).left_out == ("charge",)
+
+
 async def test_a_patch_does_not_rename_a_step_that_a_shutdown_has_cut_off(shop):
     """RUN-PATCHED-BEGUN"""
     await shop.cut_off("charge", "charge")
@@ -485,6 +518,20 @@ async def test_a_forced_run_is_guarded_in_a_gather(shop):
 
     await force(shop, "charge packed?", order_with("charge"))
     assert (await shop.work(order_with("pay")), shop.done) == (None, ["charge", "log"])
+
+
+async def test_a_patch_counts_a_step_that_a_forced_run_has_not_reached_again(shop):
+    """RUN-PATCHED-BEGUN"""
+    shop.down = {"ship"}
+    await force(shop, "charge ship", "packed? charge ship")
+    shop.down = set()
+    await shop.pack()
+
+    async def new(run):
+        await shop.code("packed? charge")(run)
+        await shop.patched("send", "ship")(run)
+
+    assert (await shop.work(new), shop.done) == (DONE, ["charge", "ship"])
 
 
 async def test_a_patch_counts_a_step_that_has_raised_before_and_after_a_force(shop):

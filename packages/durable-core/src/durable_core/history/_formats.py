@@ -48,6 +48,13 @@ def step_line(step: str) -> str:
     return f"in step '{step}'\n"
 
 
+def step_in_trace(trace: str) -> str | None:
+    """Returns the step that the last line of a traceback names, if any."""
+    line = trace.removesuffix("\n").rpartition("\n")[2]
+    step = line.partition("'")[2].removesuffix("'")
+    return step if step_line(step) == f"{line}\n" else None
+
+
 def idempotency_key(workflow: str, key: str, life: object = None) -> str:
     """Returns 64 hex digits that are the same on every replay.
 

@@ -7,6 +7,7 @@ failed step apart.
 import re
 
 from durable_core.engines.records import POSTPONED as POSTPONED
+from durable_core.engines.records import step_in_trace as step_in_trace
 from durable_flow.runtime.history._quoted import QUOTED
 from durable_flow.runtime.history.reasons import JOB_STEP
 
@@ -16,12 +17,6 @@ _STEP_FAILED = (
     r"(\n(The above exception was|During handling of) [^\n]*\n\n)?"
     r"^durable_core\.errors\.StepFailed: step '{step}' .*"
 )
-
-
-def step_in_trace(trace: str) -> str | None:
-    """Returns the step that the last line of a traceback names, if any."""
-    found = re.search(_STEP_LINE.format(step="(.*)"), trace, re.M)
-    return None if found is None else found[1]
 
 
 def trace_without_step(trace: str, step: str) -> str:

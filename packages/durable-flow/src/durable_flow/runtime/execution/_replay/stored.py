@@ -38,8 +38,8 @@ class Stored:
 
     @property
     def is_failing(self) -> bool:
-        """Whether the workflow's last turn has failed, permanently or not."""
-        return self.listed is not None and self.listed.state in ("retrying", "failed")
+        """Whether the workflow's last turn has failed, even if its next one is due or running."""
+        return self.failure is not None
 
     @property
     def has_failed(self) -> bool:
@@ -54,7 +54,7 @@ class Stored:
         """
         timed = (wait for wait in self.waiting if wait.kind == "time")
         steps = [wait.key for wait in timed if wait.type in (RUNNING_STEP, OVERDUE_STEP)]
-        if self.is_failing and self.failure and (step := step_in_trace(self.failure.trace)):
+        if self.failure is not None and (step := step_in_trace(self.failure.trace)):
             steps.append(step)
         return steps
 
