@@ -55,5 +55,5 @@ def test_a_hold_of_unchanged_code_is_found(monkeypatch):
     monkeypatch.setattr(Play, "child_options", lambda *_: {})
     child = Node("child", "n1", 1, (Node("sleep", "n2", 5),))
     program = Program(Node("race_and_wait", "n0", 1, (child, Node("sleep", "n3"))), is_racy=True)
-    (fault,) = in_memory(program, REFERENCE).world.faults
+    (fault,) = in_memory(program, replace(REFERENCE, is_replayed=False)).world.faults
     assert fault.startswith("unchanged code is held: ChildAbandoned")

@@ -16,8 +16,9 @@ class Removed:
     """The calls that the code leaves out on purpose. Only `*` is special in a name."""
 
     def __init__(self, given: object) -> None:
-        is_several = isinstance(given, Iterable) and not isinstance(given, str | bytes)
-        names = list(cast("Iterable[object]", given)) if is_several else [given]
+        names: Iterable[object] = [given]
+        if isinstance(given, Iterable) and not isinstance(given, str | bytes):
+            names = cast("Iterable[object]", given)  # the loop checks each item
         self._patterns: list[str] = []
         for name in names:
             if not isinstance(name, str):
