@@ -24,6 +24,8 @@ class DryRun:
         has_ended: Whether the workflow has an outcome, so that no call can be new to it.
         waits: The calls without a record that would wait next, such as a sleep.
         misfit: The key of a stored result or message that has not parsed.
+        planned_undos: The undos that the sagas which are being undone would call, one by one.
+        missing_undos: The undos that those sagas owe, and that the code has not declared.
     """
 
     def __init__(self, required: RequiredCalls, *, has_ended: bool) -> None:
@@ -31,6 +33,8 @@ class DryRun:
         self.has_ended: bool = has_ended
         self.waits: set[str] = set()
         self.misfit: str | None = None
+        self.planned_undos: set[str] = set()
+        self.missing_undos: list[str] = []
 
     async def admit_wait(self, call: Call) -> None:
         """Returns if a worker would begin a call that is neither a step nor a child."""

@@ -106,6 +106,12 @@ class SagaPass:
         """Marks the children of these calls as stopped. [RUN-CHILD-ABANDONED]"""
         self._replay.abandoned.mark_stopped(calls)
 
+    def note_undos(self, planned: Collection[str], *, declared: Collection[str]) -> None:
+        """Tells `replay` of all undos, because it stops at the first. [RUN-REPLAY-UNDOS]"""
+        if (dry_run := self._replay.admission.dry_run) is not None:
+            dry_run.planned_undos.update(undo for undo in planned if undo in declared)
+            dry_run.missing_undos += (undo for undo in planned if undo not in declared)
+
     def is_in_step(self, call: Call | None = None) -> bool:
         """Returns whether a step function has made `call` or, without one, is the caller."""
         return (scope.get() if call is None else call.made_in) is not self._calls.mark

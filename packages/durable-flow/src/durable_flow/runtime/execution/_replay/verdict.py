@@ -1,6 +1,7 @@
 """Says why a function must not take a workflow over, from the way in which a dry pass has gone.
 
 Clauses: [RUN-REPLAY] [RUN-REPLAY-HELD] [RUN-REPLAY-WHOLE] [RUN-REPLAY-WAIT] [RUN-REPLAY-UNCHANGED]
+[RUN-REPLAY-UNDOS]
 """
 
 from collections.abc import Iterator
@@ -83,7 +84,8 @@ class Verdict[E]:
     def _is_wanted(self, call: str) -> bool:
         """Returns whether the function has to make a call that the workflow has made."""
         is_unseen = call in self._dry.out_of_reach or self._dry.has_lost_race(call)
-        return call not in self._removed and not is_unseen
+        is_to_come = call in self._dry.seen.planned_undos
+        return call not in self._removed and not (is_unseen or is_to_come)
 
     def _is_still_open(self, call: str) -> bool:
         """Like `_is_wanted`, for a call without a result, which a race may have ended just now."""
@@ -93,6 +95,11 @@ class Verdict[E]:
         """Yields each reason why the function does not fit."""
         if self._obstacle is not None:
             yield self._obstacle
+        if missing := self._dry.seen.missing_undos:
+            yield (
+                f"its saga is being undone and owes {list_all(missing)}, which this code does not "
+                "declare, so the other undos would wait: keep that undo until the saga has ended"
+            )
         if self.left_out:
             yield self._describe_left_out()
         if self._obstacle is not None:
