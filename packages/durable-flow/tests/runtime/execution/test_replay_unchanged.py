@@ -60,6 +60,11 @@ async def failing_through_a_child(run, added):
     await run.child("parcel", "parcel/1", returns=object)
 
 
+async def ignoring_a_failure(run, added):
+    await run.awaiting("go", bool)
+    await asyncio.gather(run.step("ping", fail), run.step("read", do), return_exceptions=True)
+
+
 async def raising(run, added):
     await run.step("read", do)
     await added(run, "below")
@@ -109,6 +114,7 @@ async def looking(run, added):
     [
         *(holding, failing_through_a_child, raising, raising_in_a_group, failing_in_a_saga),
         *(ending_with_an_empty_read, falling_back, looking),
+        ignoring_a_failure,
     ],
 )
 @pytest.mark.parametrize("ending", ["a retry", "a cancellation"])
@@ -296,6 +302,19 @@ async def test_the_handler_of_a_revived_step_is_not_left_out():
     failure = {"kind": "ConnectionError", "message": "", "attempt": 1, "due": None}
     bench = await with_records({"again:1:ship": failure, "restock": None, "again:2:ship": None})
     assert (await replay(bench.store, ID, order)).left_out == ()
+
+
+async def test_the_later_items_of_children_that_have_failed_are_not_left_out():
+    """RUN-REPLAY-UNCHANGED"""
+
+    async def order(run):
+        await run.children("send", "parcel", [1, 2, 3], returns=object, at_once=1)
+
+    bench = Workbench()
+    await start(bench.store, ID)
+    await bench.settle({"order": order, "parcel": parcel})
+    assert (await status(bench.store, ID)).state == "failed"
+    assert await replay(bench.store, ID, order)
 
 
 async def test_an_idle_entity_and_its_refused_request_fit():

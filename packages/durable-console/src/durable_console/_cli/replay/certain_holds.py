@@ -22,7 +22,7 @@ def find_holds(functions: Functions, ignored: Collection[str]) -> Report:
     versions = [one for function in checked for one in versions_of(function).values()]
     inner = [_unwrap(function) for function in versions]
     packages = {_package_of(getattr(function, "__module__", "")) for function in inner}
-    packages -= {"durable_core", "durable_flow"}  # a job's workflow function is the library's
+    packages -= {"durable_flow", "durable_ai"}  # a job's workflow function is the library's
     codes = [code for one in inner if type(code := getattr(one, "__code__", None)) is CodeType]
     served = {(_real(code.co_filename), code.co_firstlineno) for code in codes}
 
@@ -35,7 +35,7 @@ def find_holds(functions: Functions, ignored: Collection[str]) -> Report:
 
 
 def _unwrap(function: object) -> object:
-    """Returns the function below any decorators and partials, or a callable object's class."""
+    """Returns the function below any decorators and partials."""
     inner = inspect.unwrap(function) if callable(function) else function
     return _unwrap(inner.func) if isinstance(inner, partial) else inner
 
@@ -45,8 +45,9 @@ def _imported_files(packages: set[str]) -> Iterator[Path]:
 
     A workflow may call a function of another file through a table, which no rule could follow.
     """
-    for name, module in list(sys.modules.items()):
-        if _package_of(name) in packages and issubclass(type(module), ModuleType):
+    modules: dict[str, object] = dict(sys.modules)  # a library may put any object there
+    for name, module in modules.items():
+        if _package_of(name) in packages and isinstance(module, ModuleType):
             file = vars(module).get("__file__")
             if isinstance(file, str) and file.endswith((".py", ".pyc")):
                 yield _real(file.removesuffix("c"))

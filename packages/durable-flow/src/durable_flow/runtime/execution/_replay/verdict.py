@@ -11,7 +11,7 @@ from durable_core import keys
 from durable_core.codec import first_by_value
 from durable_core.contract import Catalog, Finished, Recorded, Written, offers
 from durable_core.engines.failures import leaves, reason_of
-from durable_core.engines.records import IN_HANDLER, read_attempt
+from durable_core.engines.records import IN_HANDLER, read_attempt, tried_steps
 from durable_core.errors import DurableError, GiveUp, HistoryLeft, OutcomeUnknown, StepFailed
 from durable_flow.runtime._engine.added.ahead import calls_in
 from durable_flow.runtime._engine.versions import unreached_calls
@@ -157,19 +157,26 @@ class Verdict[E]:
                 yield step
 
     def _after_revived_failures(self) -> set[str]:
-        """Returns the calls that were recorded between the failure of a step and its revival.
+        """Returns the calls that were recorded between the failure of a call and its revival.
 
             except StepFailed:
                 await run.step("restock", restock)  # recorded, and then "ship" was revived
 
-        A stored history may show that without a forced retry. The same code then leaves the call
-        out. Test: `test_the_handler_of_a_revived_step_is_not_left_out`.
+        A stored history may show that without a forced retry. So may the later items of a
+        `run.children`, which wait for the slot of the revived one. The same code then does not
+        reach those calls. Test: `test_the_handler_of_a_revived_step_is_not_left_out`.
         """
         found: set[str] = set()
         unreached: list[str] = []
-        failed_at: dict[str, int] = {}  # the length of `unreached` at each step's failure
-        for key, call in calls_in(self._records.loaded).items():
-            if call not in self._reached:
+        failed_at: dict[str, int] = {}  # the length of `unreached` at each call's failure
+        calls = calls_in(self._records.loaded)
+        ends = {keys.ENDED + str(child): call for call, child in self._records.children().items()}
+        for key in self._records.loaded:
+            if key in ends:  # only a child that has failed is revived
+                failed_at[ends[key]] = len(unreached)
+            elif (call := calls.get(key)) is None:
+                continue
+            elif call not in self._reached:
                 unreached.append(call)
             elif not key.startswith(keys.AGAIN):
                 continue
@@ -286,6 +293,10 @@ class Verdict[E]:
         if keys.CANCEL in self._records.loaded:
             return
         if not isinstance(ending, Finished):
+            # A workflow may catch the exception of a step and return, which leaves no record of it.
+            begun = {*tried_steps(self._records.loaded), *self._replay.order.log.known}
+            if not begun.isdisjoint(self.new):
+                return
             names = list_names([wait.key for wait in ending])
             yield f"the workflow has finished, and this function continues to {names}"
         elif isinstance(ending.value, Again) or not self._is_same(ending.value, outcome):
