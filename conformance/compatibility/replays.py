@@ -8,6 +8,7 @@ from contextlib import suppress
 
 from conformance.compatibility.cases import TAKES_ALL_STORED_DATA
 from conformance.compatibility.fixture import WRITERS, Fixture
+from durable_core.contract import Catalog, offers
 from durable_flow.runtime import workflows
 from durable_flow.runtime._functions.versions import group_by_name, version_of
 from durable_flow.runtime.execution.replay_check import replay
@@ -41,6 +42,8 @@ class Replays:
 
     async def check(self, store, functions) -> None:
         """Replays the workflows with these functions, and with a new patch above each."""
+        if not offers(store, Catalog):  # a split store cannot list its workflows
+            return
         named = _by_name(functions)
         for one in await workflows(store, limit=1000):
             function = named.get(one.workflow.partition("/")[0])

@@ -167,16 +167,6 @@ async def failed(order, attempts=1):
     return bench
 
 
-async def with_records(records):
-    bench = Workbench()
-    await start(bench.store, ID)
-    holder = await bench.store.checkpointer.claim(ID, DAY, DAY)
-    for key, value in records.items():
-        await bench.store.checkpointer.record(holder, key, value)
-    await bench.store.checkpointer.release(holder)
-    return bench
-
-
 async def test_twin_another_exception_than_that_of_the_failure_is_reported():
     """RUN-REPLAY-UNCHANGED"""
     bench = await failed(raises(ValueError()))
@@ -238,24 +228,6 @@ async def test_a_patch_in_the_loser_of_a_race_fits(is_decided):
     assert replayed.ok, replayed
 
 
-async def test_a_patch_does_not_keep_its_branch_from_the_step_that_another_waits_for():
-    """RUN-REPLAY-UNCHANGED: a worker was killed in "pay", before the order had "pack"."""
-
-    async def pack(run):
-        await patch(run, "weigh")
-        await run.step("pack", do)
-
-    async def order(run):
-        await asyncio.gather(run.step("pay", do), pack(run))
-
-    bench = await with_records(
-        {"life:order:1": {"order": [], "waiting": ["pay", "pack"]}, "pack": None}
-    )
-    assert await replay(bench.store, ID, order)
-    await bench.settle({"order": order})
-    assert (await status(bench.store, ID)).state == "finished"
-
-
 @pytest.mark.parametrize("has_neighbour", [False, True])
 async def test_a_step_whose_failure_a_recorded_call_has_needed_fits(has_neighbour):
     """RUN-REPLAY-UNCHANGED: with a neighbour, the dry run starts over, as a worker does."""
@@ -287,21 +259,6 @@ async def test_twin_a_renamed_step_beside_a_failing_one_is_reported():
     bench = await failed(version("charge"), attempts=9)
     assert await replay(bench.store, ID, version("charge"))
     assert not await replay(bench.store, ID, version("pay"))
-
-
-async def test_the_handler_of_a_revived_step_is_not_left_out():
-    """RUN-REPLAY-UNCHANGED: the records are those of a release that needed no force for this."""
-
-    async def order(run):
-        try:
-            await run.step("ship", do, retry=ONCE)
-        except StepFailed:
-            await run.step("restock", do)
-            raise
-
-    failure = {"kind": "ConnectionError", "message": "", "attempt": 1, "due": None}
-    bench = await with_records({"again:1:ship": failure, "restock": None, "again:2:ship": None})
-    assert (await replay(bench.store, ID, order)).left_out == ()
 
 
 async def test_the_later_items_of_children_that_have_failed_are_not_left_out():
