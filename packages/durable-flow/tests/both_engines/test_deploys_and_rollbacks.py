@@ -397,6 +397,22 @@ async def test_twin_an_attempt_passes_a_step_that_was_removed_above_it(shop):
     assert (await shop.work("charge!"), shop.done) == (DONE, ["log", "charge"])
 
 
+@only_flow
+async def test_twin_an_unknown_outcome_passes_the_later_steps_of_its_handler(shop):
+    """RUN-HISTORY-OVERTAKEN"""
+
+    async def order(run):
+        with suppress(core.OutcomeUnknown, ConnectionError):
+            await shop.step(run, "charge", at_most_once=True)
+        await shop.code("settle~ ask packed? ship")(run)
+
+    shop.down = {"charge"}
+    for _ in range(4):
+        await shop.work(order)
+    await shop.pack()
+    assert (await shop.work(order), shop.done) == (DONE, ["ask", "ship"])
+
+
 async def test_twin_an_attempt_passes_a_removed_neighbour_of_its_own_turn(shop):
     async def old(run):
         await asyncio.gather(shop.step(run, "charge", retry=FOREVER), shop.step(run, "audit"))
