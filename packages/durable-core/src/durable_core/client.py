@@ -7,7 +7,7 @@ from typing import overload
 
 from durable_core import keys
 from durable_core._details import with_saga
-from durable_core._engine.foreign import SAGA_SIGNS, context_sources, refuse_counted_limits
+from durable_core._engine.foreign import context_sources, refuse_counted_limits
 from durable_core._log import log
 from durable_core._signalling import deliver_signal, keep_late, load_waits, position_of
 from durable_core._steps.storing import as_stored
@@ -31,7 +31,7 @@ from durable_core.contract import (
 )
 from durable_core.errors import Misconfigured, NotAsked, NotEncodable, NotParsed, shortened
 from durable_core.history._details import as_noted, details_key
-from durable_core.history._formats import MESSAGE, read_outcome
+from durable_core.history._formats import MESSAGE, SAGA_SIGNS, read_outcome
 from durable_core.history._later_waits import signal_of
 from durable_core.history._signals import Signal, is_signal, signal_id, signals_at
 from durable_core.history.sealing import Sealer

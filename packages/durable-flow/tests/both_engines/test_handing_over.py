@@ -12,8 +12,8 @@ import durable_flow.runtime as flow
 from durable_conformance.clock import ManualClock
 from durable_conformance.memory import MemoryDurable
 from durable_core import Failed, Finished
-from durable_core._engine.foreign import SAGA_SIGNS
 from durable_core.errors import Misconfigured
+from durable_core.history._formats import SAGA_SIGNS
 from durable_flow.runtime.history._sagas import SIGNS
 from durable_flow.runtime.run.current import current_run
 

@@ -16,9 +16,6 @@ _OF_ENDS = keys.FAILED, keys.AGAIN, keys.DETAILS, keys.OUTCOME
 _HARMLESS_NOTES = keys.ASKED, keys.BEGAN, keys.CACHED, BACKOFF
 _KNOWN = *_OF_CALLS, *_OF_ENDS, *_HARMLESS_NOTES, CODEC_NOTE, FORCED
 
-SAGA_SIGNS = "life:saga-entered:1", "durable:undoing 1", "life:saga-open:1", "life:saga-abandoned:1"
-"""A history with a saga has one of these records."""
-
 context_sources: list[Callable[[str], object]] = []
 """Functions that return the context that another package attaches to a start, such as a tenant."""
 

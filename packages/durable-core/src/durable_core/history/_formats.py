@@ -18,6 +18,8 @@ FORCED = f"{keys.ENDED}durable:revive/force/"
 """Followed by an id: an operator lets the workflow go on without the records before this one."""
 BACKOFF = "life:backoff:"
 """Followed by a number: a worker of flow has noted when a failed workflow is retried."""
+SAGA_SIGNS = "life:saga-entered:1", "durable:undoing 1", "life:saga-open:1", "life:saga-abandoned:1"
+"""A history with a saga has one of these records."""
 POSTPONED = "no function called"
 """Begins the reason that a worker stores if it lacks the function of a workflow.
 
