@@ -671,3 +671,19 @@ async def test_twin_a_step_that_was_forced_to_replace_a_child_is_retried(shop):
     await force(shop, old, "charge!")
     shop.down = set()
     assert (await shop.work("charge!"), shop.done) == (DONE, ["charge"])
+
+
+async def test_a_note_that_the_store_never_answers_does_not_hide_the_failure(shop, monkeypatch):
+    """RUN-PATCHED-BEGUN"""
+
+    async def never(*arguments, **options):
+        await asyncio.Event().wait()
+
+    shop.store = MemoryDurable(clock=shop.clock, lease=timedelta(seconds=0.4))
+    await flow.start(shop.store, ORDER)
+    monkeypatch.setattr(type(shop.store.checkpointer), "record", never)
+    shop.down = {"charge"}
+
+    await shop.work("charge")
+
+    assert "ConnectionError" in (await shop.store.failure(ORDER)).reason

@@ -211,8 +211,8 @@ async def test_work_repeats_no_request_to_a_store_that_needs_a_restart(monkeypat
     """RUN-WORK-RESTART: or the command would stay for a lease duration after each step."""
     store, refused = Faulty(), []
 
-    async def refuse(*arguments, **options):
-        refused.append(arguments)
+    async def refuse(checkpointer, holder, key, *arguments, **options):
+        refused.append(key)
         raise LogDeleted("gone")
 
     async def lose_the_log() -> None:
@@ -223,7 +223,8 @@ async def test_work_repeats_no_request_to_a_store_that_needs_a_restart(monkeypat
 
     await start(store, "job/1")
     await asyncio.wait_for(Worker(store).settle({"job": job}), 30)
-    assert len(refused) == 1
+    assert refused.count("last") == 1
+    assert len(refused) == len(set(refused))
 
 
 async def test_work_repeats_no_acknowledgement_to_a_store_that_needs_a_restart():

@@ -192,8 +192,10 @@ class WorkerPass[E = Never](ActivePass[E]):
         """Notes what a later deploy must not leave out. [RUN-PATCHED-BEGUN] [RUN-HISTORY-FORCED]"""
         records = self.records
         made = self.replay.required.made_since_force()
-        token = records.claim.holder.token
-        await note_traces(records.note, records, token, records.begun, made, is_paused=is_paused)
+        token, lease = records.claim.holder.token, records.claim.alive
+        await note_traces(
+            records.note, records, token, records.begun, made, is_paused=is_paused, lease=lease
+        )
 
     async def record_read_answers(self) -> None:
         """Records which answers the workflow has read, when a pass ends before the workflow."""
