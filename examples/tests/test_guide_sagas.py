@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from sqlalchemy import create_engine, text
 
-from durable_conformance.testing import simulate, skip_time
+from durable_conformance.testing import one_pass, simulate, skip_time
 from durable_core import Finished
 from durable_flow import NotAsked, Workflow
 from durable_flow.runtime import cancel
@@ -311,14 +311,14 @@ async def test_a_timeout_around_the_block_refunds_such_a_shipment_only_in_a_shie
 async def test_only_a_check_before_the_charge_spares_an_unrecorded_shipment_in_a_shield(
     page, durable, is_in_place
 ):
-    # its failure leaves no record, like a kill
     shield = 'asyncio.shield(run.step("ship", ship, key("ship"), retry=None))'
     change_checkout(page, {FINISH: shield})
     order = Order(page, durable)
     order.ledger.lost.add("ship")
     await page["place_order"](durable, 1)
     await page["checkout"].signal(durable, 1, "approved", True)
-    await order.after(timedelta(0))
+    with pytest.raises(ConnectionError):  # no worker notes the step, as after a kill
+        await one_pass(durable, "checkout/1", page["checkout"])
     check = 'if await run.patched("fraud"): raise GiveUp("fraud")'
     early = {REFUND: REFUND + NEXT_LINE + check}
     late = {"await asyncio": f"{check}{NEXT_LINE}await asyncio"}

@@ -5,7 +5,8 @@ from uuid import uuid4
 
 import pytest
 
-from durable_conformance.testing import simulate, skip_time
+from durable_conformance.testing import one_pass, simulate, skip_time
+from durable_core.errors import DurableError
 from durable_flow import (
     BlockingClient,
     Finished,
@@ -158,14 +159,15 @@ async def test_a_patched_check_refunds_a_charge_without_a_record(durable):
 
     async def charge(customer: str, key: str) -> None:
         charged.add(key)
-        raise SystemExit  # which leaves no record of the step, like a kill
+        raise SystemExit  # which `retry=` does not record
 
     async def refund(key: str) -> None:
         charged.discard(key)
 
     page.update(charge=charge, refund=refund)
     await page["order"].start(durable, 1, "Mallory")
-    await Worker(durable).settle(page["order"])
+    with pytest.raises(DurableError):  # no worker notes the step, as after a kill
+        await one_pass(durable, "order/1", page["order"])
     assert charged
     ended = await skip_time(durable, [page["order_with_a_check"]], until="order/1")
     assert ended == Finished("undone: suspected fraud")

@@ -62,10 +62,12 @@ async def test_a_plain_retry_is_offered_exactly_when_the_runtime_runs_the_step_a
     assert await does_plain_retry_ship(outage, retried) == is_accepted
 
 
-async def test_only_the_console_holds_back_the_retry_of_a_lost_attempt(outage):
+async def test_the_retry_of_a_lost_attempt_needs_force(outage):
     await outage.fail("lost/1", cut_off=["pay"])
     assert not await is_plain_retry_offered(outage, "lost/1")
-    assert await revive(outage.store, "lost/1")
+    with pytest.raises(RetryRefused, match="was cut off"):
+        await revive(outage.store, "lost/1")
+    assert await revive(outage.store, "lost/1", force=True)
 
 
 async def test_nobody_advises_to_force_a_child_whose_parent_has_continued_as_new(outage):
