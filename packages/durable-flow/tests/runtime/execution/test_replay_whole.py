@@ -140,6 +140,28 @@ async def test_a_second_deploy_reports_the_step_that_has_failed_after_the_rollba
     assert (await replay(bench.store, ID, paying("pay"))).left_out == ("charge",)
 
 
+@pytest.mark.parametrize("is_timed", [True, False], ids=["a timed wait", "a sleep"])
+async def test_a_second_deploy_is_reported_if_the_new_path_begins_with_a_deadline(is_timed):
+    """RUN-REPLAY-WHOLE: a worker lets that wait go on, because it has begun."""
+    ages = 30_000 * DAY
+
+    async def patched(run):
+        if await run.patched("new bank"):
+            if is_timed:
+                await run.awaiting("ok", bool, timeout=ages, default=False)
+            else:
+                await run.sleep("ok", ages)
+            await run.step("pay", do)
+        else:
+            await run.step("charge", do)
+        await run.awaiting("closed", bool)
+
+    bench = await stored(patched)
+    await bench.store.scheduler.make_due(ID)
+    await bench.settle({"order": steps("charge")})
+    assert (await replay(bench.store, ID, patched)).left_out == ("charge",)
+
+
 async def test_an_added_step_that_is_given_the_run_is_reported():
     async def old(run):
         await run.step("charge", do)
