@@ -202,8 +202,9 @@ async def test_twin_a_deploy_that_does_not_mend_a_retrying_workflow_is_reported(
     assert "it raises NotParsed" in str(await replay(bench.store, ID, misreading))
 
 
+@pytest.mark.parametrize("is_awaited", [False, True], ids=["left", "awaited"])
 @pytest.mark.parametrize("is_decided", [True, False], ids=["in the history", "in the dry run"])
-async def test_a_patch_in_the_loser_of_a_race_fits(is_decided):
+async def test_a_patch_in_the_loser_of_a_race_fits(is_decided, is_awaited):
     """RUN-REPLAY-UNCHANGED"""
 
     def version(added):
@@ -215,6 +216,8 @@ async def test_a_patch_in_the_loser_of_a_race_fits(is_decided):
             loser = asyncio.create_task(slow(run))
             await run.awaiting("go", bool)
             loser.cancel()
+            if is_awaited:
+                await asyncio.wait([loser])
             await run.step("after", do)
             await run.awaiting("closed", bool)
 
@@ -226,6 +229,52 @@ async def test_a_patch_in_the_loser_of_a_race_fits(is_decided):
         await bench.settle({"order": version(no_patch)})
     replayed = await replay(bench.store, ID, version(patch))
     assert replayed.ok, replayed
+
+    await bench.store.scheduler.make_due(ID)
+    await bench.settle({"order": version(patch)})
+    assert (await status(bench.store, ID)).state == "waiting"
+    replayed = await replay(bench.store, ID, version(patch))
+    assert replayed.ok, replayed
+
+
+async def test_a_patch_that_waits_for_the_retry_of_a_sibling_fits():
+    """RUN-REPLAY-UNCHANGED: the order has the end of "quote" before that of the `each`."""
+    first_packed, has_failed = asyncio.Event(), asyncio.Event()
+
+    async def quote() -> None:
+        if not has_failed.is_set():
+            await first_packed.wait()
+            has_failed.set()
+            raise ConnectionError
+
+    async def pack(item: int) -> None:
+        if item == 2:
+            first_packed.set()
+        if item == 3:
+            await has_failed.wait()
+
+    def version(added, name="pack"):
+        async def packing(run):
+            await added(run, "weigh")
+            await run.each(name, pack, [1, 2, 3], at_once=1)
+
+        async def order(run):
+            quoting = asyncio.create_task(run.step("quote", quote))
+            going = asyncio.create_task(run.awaiting("go", bool))
+            await asyncio.create_task(packing(run))
+            await quoting
+            await going
+
+        return order
+
+    bench = await failed(version(no_patch), attempts=9)
+    assert not await replay(bench.store, ID, version(no_patch, "wrap"))
+    replayed = await replay(bench.store, ID, version(patch))
+    assert replayed.ok, replayed
+
+    await signal(bench.store, ID, "go", True)
+    await bench.settle({"order": version(patch)}, after=DAY)
+    assert (await status(bench.store, ID)).state == "finished"
 
 
 @pytest.mark.parametrize("has_neighbour", [False, True])

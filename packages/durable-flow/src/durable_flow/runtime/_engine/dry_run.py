@@ -23,6 +23,7 @@ class DryRun:
     Attributes:
         has_ended: Whether the workflow has an outcome, so that no call can be new to it.
         waits: The calls without a record that would wait next, such as a sleep.
+        unretried: The stopped steps and transactions whose exception would leave no record.
         misfit: The key of a stored result or message that has not parsed.
         planned_undos: The undos that the sagas which are being undone would call, one by one.
         missing_undos: The undos that those sagas owe, and that the code has not declared.
@@ -32,6 +33,7 @@ class DryRun:
         self._required = required
         self.has_ended: bool = has_ended
         self.waits: set[str] = set()
+        self.unretried: set[str] = set()
         self.misfit: str | None = None
         self.planned_undos: set[str] = set()
         self.missing_undos: list[str] = []

@@ -132,6 +132,12 @@ def may_run_code(frame: FrameType, error: BaseException) -> bool:
     return any(not isinstance(one, type) or isinstance(error, one) for one in classes)
 
 
+def may_catch(frame: FrameType) -> bool:
+    """Returns whether a block around a frame's instruction may swallow some exception."""
+    handlers = _handlers_around(frame.f_code, frame.f_lasti)
+    return handlers is None or bool(handlers.blocks or handlers.handled or handlers.steppers)
+
+
 def classes_handled(frame: FrameType) -> list[type]:
     """Returns the classes that the `except` blocks around a frame's line may swallow."""
     names = _names_handled(frame.f_code, frame.f_lasti)

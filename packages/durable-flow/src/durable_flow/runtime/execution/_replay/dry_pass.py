@@ -15,11 +15,12 @@ from durable_flow.runtime._claim import Claim
 from durable_flow.runtime._engine.dry_run import DryRun
 from durable_flow.runtime._engine.order.overtaking import PositionNeeded
 from durable_flow.runtime._engine.records.records import Records
+from durable_flow.runtime._introspection.unwinding import may_catch
 from durable_flow.runtime.execution import BUDGET, ActivePass, StepInterceptor, execute_pass
 from durable_flow.runtime.execution._replay.stored import Stored
 from durable_flow.runtime.history import is_outcome_unknown
 from durable_flow.runtime.history._kinds import kind_of, with_cancel_ignored
-from durable_flow.runtime.history._order import KEEPS_POSITION, record_of_return
+from durable_flow.runtime.history._order import KEEPS_POSITION, Event, record_of_return
 from durable_flow.runtime.run import Run
 
 # How long the dry run waits for a branch that awaits something outside the run.
@@ -37,6 +38,8 @@ class DryPass[E]:
         has_decided_race: Whether a race has ended that the history leaves open, and its loser was
             at a patch. Nothing shows which begun calls lie below that patch.
         out_of_reach: The recorded calls that may follow only once a stopped step has ended.
+        catchable: The stopped calls whose exception the function may catch.
+        in_stored_order: The parallel calls of the earlier passes.
     """
 
     def __init__(self, store: object, checkpointer: Checkpointer[E], stored: Stored) -> None:
@@ -56,7 +59,9 @@ class DryPass[E]:
         self.has_timed_out: bool = False
         self.has_decided_race: bool = False
         self.out_of_reach: set[str] = set()
-        self._has_cancelled_patch = False
+        self.catchable: set[str] = set()
+        self._cancelled_patches: set[str] = set()
+        self.in_stored_order: frozenset[str] = frozenset(self.active.replay.order.log.known)
 
     async def execute(
         self, function: Callable[[Run[E]], Awaitable[object]], timeout: timedelta
@@ -106,33 +111,65 @@ class DryPass[E]:
                 await run.patched("quote")  # added, and cancelled because another branch has won
                 await run.step("ask", ask)  # had begun, and the order says that it was cancelled
 
-        If the race has ended only in this pass, any of the parallel calls may have lost.
+        If the race has ended only in this pass, any of the parallel calls may have lost. If it has
+        ended under an earlier pass with the patch, any of those that have not returned may have.
         Test: `test_a_patch_in_the_loser_of_a_race_fits`.
         """
+        return bool(self._cancelled_patches) and any(
+            map(self._may_have_lost, _names_in_order(call))
+        )
+
+    def _may_have_lost(self, name: str) -> bool:
         log = self.active.replay.order.log
-        losers = log.known if self.has_decided_race else log.skipped
-        is_loser = call in losers or keys.EACH + call.rpartition(" ")[0] in losers
-        return is_loser and self._has_cancelled_patch
+        if name in log.skipped or log.expects(Event("cancelled", name)):
+            return True
+        if name not in log.known:
+            return False
+        has_met_patch = not self._cancelled_patches.isdisjoint(self.in_stored_order)
+        has_returned = record_of_return(self.active.records.loaded, name) is not None
+        return self.has_decided_race or (has_met_patch and not has_returned)
 
     def _note_stopped(self, key: str) -> None:
+        self._note_followers(key)
+        calls = self.active.calls
+        is_in_branch = calls.current_task() is not calls.main_task  # anyone may read its exception
+        if is_in_branch or any(map(may_catch, self.active.replay.cleanups.frames_of_caller())):
+            self.catchable.add(key)
+
+    def _note_followers(self, key: str) -> None:
         """Notes the calls that have followed the failure of a step, which a worker would now retry.
 
             if quoting.done():  # the task's step has raised, and has no record
                 await run.step("report", report)  # recorded
 
         Test: `test_a_step_whose_failure_a_recorded_call_has_needed_fits`.
+
+        A new patch in another branch may wait for that step too, and so hide the parallel calls
+        that had begun below it. Test: `test_a_patch_that_waits_for_the_retry_of_a_sibling_fits`.
         """
-        call, loaded = self.active.calls.ordered_as(key), self.active.records.loaded
-        if self.active.replay.order.expects_return(call):
-            position = record_of_return(loaded, call)
-            later = dropwhile(lambda one: one != position, loaded)
-            self.out_of_reach.update(map(keys.call_of, later))
+        order, loaded = self.active.replay.order, self.active.records.loaded
+        call = self.active.calls.ordered_as(key)
+        if not order.expects_return(call):
+            return
+        position = record_of_return(loaded, call)
+        later = dropwhile(lambda one: one != position, loaded)
+        self.out_of_reach.update(map(keys.call_of, later))
+        if any(one.startswith(keys.PATCH) for one in order.parking.by_key):
+            parallel = self.in_stored_order.difference(order.log.skipped)
+            recorded = map(keys.call_of, loaded)
+            self.out_of_reach |= parallel
+            self.out_of_reach.update(one for one in recorded if parallel & _names_in_order(one))
 
     def _note_cancelled(self, key: str) -> None:
         if key.startswith(keys.PATCH):
-            self._has_cancelled_patch = True
+            self._cancelled_patches.add(key)
             has_saved = any(one.startswith(keys.ORDER) for one in self.active.records.written)
             self.has_decided_race |= has_saved or self.active.replay.order.is_unsaved
+
+
+def _names_in_order(call: str) -> set[str]:
+    """Returns the names that the order may have for a call: its own, and that of its `each`."""
+    return {call, keys.EACH + call.rpartition(" ")[0]}
 
 
 def _copy_records[E](checkpointer: Checkpointer[E], stored: Stored) -> Records[E]:

@@ -293,14 +293,28 @@ class Verdict[E]:
         if keys.CANCEL in self._records.loaded:
             return
         if not isinstance(ending, Finished):
-            # A workflow may catch the exception of a step and return, which leaves no record of it.
-            begun = {*tried_steps(self._records.loaded), *self._replay.order.log.known}
-            if not begun.isdisjoint(self.new):
+            if self._may_have_ended_here():
                 return
             names = list_names([wait.key for wait in ending])
             yield f"the workflow has finished, and this function continues to {names}"
         elif isinstance(ending.value, Again) or not self._is_same(ending.value, outcome):
             yield "it returns a different result from the recorded one"
+
+    def _may_have_ended_here(self) -> bool:
+        """Returns whether the workflow may have caught the exception of a new call, and returned.
+
+            with suppress(ConnectionError):
+                await run.step("mail", mail)  # has raised, which leaves no record without `retry=`
+
+        Two parallel calls would have left an order, and any later call the record of that failure.
+        Test: `test_a_last_step_whose_exception_was_caught_fits`.
+        """
+        begun = {*tried_steps(self._records.loaded), *self._dry.in_stored_order}
+        if not begun.isdisjoint(self.new):
+            return True
+        is_alone = len(set(map(self._replay.calls.ordered_as, self.new))) == 1
+        traceless = self._dry.catchable & self._dry.seen.unretried
+        return is_alone and traceless.issuperset(self.new) and not self.unread
 
     def _is_same(self, value: object, outcome: Written) -> bool:
         recorded = Recorded(outcome.value, False)
