@@ -18,6 +18,7 @@ from agents import (
     ModelResponse,
     OutputGuardrail,
     RunContextWrapper,
+    SessionSettings,
     SQLiteSession,
     ToolOutputText,
     Usage,
@@ -387,6 +388,30 @@ async def test_a_session_that_rewrites_its_items_gets_each_once(tmp_path: Path) 
     stored: Any = await session.get_items()
     session.close()
     assert [item["content"][0]["text"] for item in stored] == ["tea", "tea", "cake", "done"]
+
+
+@pytest.mark.parametrize("earlier", [["https://example.com/cat.png"], []], ids=["another", "none"])
+async def test_the_same_question_about_a_new_image_is_added(earlier: list[str]) -> None:
+    """The earlier question has no answer, and the run reads too little to know of it."""
+
+    def question(*urls: str) -> Any:
+        images = [{"type": "input_image", "image_url": url, "detail": "auto"} for url in urls]
+        return {"role": "user", "content": [{"type": "input_text", "text": "What?"}, *images]}
+
+    agent = Agent("clerk", model=ScriptedModel([[assistant_message("a dog")]]))
+    session = SQLiteSession("chat", session_settings=SessionSettings(limit=0))
+    await session.add_items([question(*earlier)])
+    asked = question("https://example.com/dog.png")
+
+    async def body(run: Run) -> None:
+        await Runner.run(agent, [asked], session=session)
+
+    async with MemoryDurable() as durable:
+        await start(durable, "chat/1")
+        await Worker(durable).settle({"chat": body})
+    stored = await session.get_items(10)
+    session.close()
+    assert stored[:-1] == [question(*earlier), asked]
 
 
 async def test_an_approval_takes_yes_no_or_a_text_and_refuses_the_rest_where_it_is_given() -> None:
