@@ -238,6 +238,23 @@ async def test_a_step_may_change_and_inspect_its_own_tables(
     assert await checkpointer.transact(holder, "k", effect) == "done"
 
 
+async def test_a_temporary_table_may_be_renamed_except_to_a_table_of_the_store(
+    checkpointer: SqliteCheckpointer, holder: Pass
+) -> None:
+    """[CKP-TRANSACT-OWN]"""
+
+    def renaming_to(name: str) -> SqliteEffect:
+        def effect(cursor: EffectCursor) -> None:
+            cursor.execute("CREATE TEMP TABLE draft (id)")
+            cursor.execute(f"ALTER TABLE draft RENAME TO {name}")
+
+        return effect
+
+    with pytest.raises(sqlite3.DatabaseError, match="workflow_tag would hide"):
+        await checkpointer.transact(holder, "k", renaming_to("Workflow_Tag"))
+    assert await checkpointer.transact(holder, "k", renaming_to("report")) is None
+
+
 async def test_transact_own_after_the_store_has_committed_often(
     checkpointer: SqliteCheckpointer, holder: Pass
 ) -> None:

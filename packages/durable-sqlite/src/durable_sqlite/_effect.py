@@ -183,12 +183,17 @@ class Guard:
     """The authorizer that SQLite asks about each statement it prepares.
 
     It restricts only the statements of transactional steps.
+
+    Attributes:
+        may_rename_temp: Whether a step has ever altered a temporary table. SQLite does not tell
+            the authorizer a table's new name.
     """
 
-    __slots__ = ("effect",)
+    __slots__ = ("effect", "may_rename_temp")
 
     def __init__(self) -> None:
         self.effect: bool = False
+        self.may_rename_temp: bool = False
 
     def __repr__(self) -> str:
         return f"<Guard{' of an effect' if self.effect else ''}>"
@@ -204,6 +209,8 @@ class Guard:
         """Returns whether SQLite may prepare the statement."""
         if self.effect and _is_denied(action, first or "", second):
             return sqlite3.SQLITE_DENY
+        if self.effect and action == sqlite3.SQLITE_ALTER_TABLE and first == "temp":
+            self.may_rename_temp = True
         return sqlite3.SQLITE_OK
 
 
@@ -249,4 +256,14 @@ def apply(connection: sqlite3.Connection, effect: SqliteEffect) -> object:
         raise sqlite3.ProgrammingError(
             "the transactional step ended the transaction that it was given"
         )
+    if connection.guard.may_rename_temp:
+        _refuse_hidden_tables(connection)
     return result
+
+
+def _refuse_hidden_tables(connection: sqlite3.Connection) -> None:
+    rows = connection.execute("SELECT lower(name) FROM temp.sqlite_master WHERE type = 'table'")
+    if hidden := _OURS.intersection(name for (name,) in rows):
+        raise sqlite3.DatabaseError(
+            f"the temporary table {min(hidden)} would hide a table of the store: use another name"
+        )
