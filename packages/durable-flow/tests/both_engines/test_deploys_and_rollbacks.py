@@ -550,6 +550,17 @@ async def test_a_patch_counts_a_step_that_a_forced_run_has_not_reached_again(sho
     assert (await shop.work(new), shop.done) == (DONE, ["charge", "ship"])
 
 
+async def test_a_patch_counts_a_saved_step_below_the_wait_of_a_forced_run(shop):
+    await force(shop, "charge ship paid?", "charge packed? ship")
+    await shop.pack()
+
+    async def new(run):
+        await shop.code("charge packed?")(run)
+        await shop.patched("send", "ship")(run)
+
+    assert (await shop.work(new), shop.done) == (DONE, ["charge", "ship"])
+
+
 async def test_a_patch_counts_a_step_that_has_raised_before_and_after_a_force(shop):
     """RUN-HISTORY-FORCED"""
     shop.down = {"ship"}
