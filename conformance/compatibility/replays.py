@@ -3,16 +3,20 @@
 RUN-REPLAY-UNCHANGED
 """
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
+from typing import Never, cast
 
 from conformance.compatibility.cases import TAKES_ALL_STORED_DATA
 from conformance.compatibility.fixture import WRITERS, Fixture
-from durable_core.contract import Catalog, offers
-from durable_flow.runtime import workflows
+from durable_core.contract import Catalog, Durable, Listed, offers
+from durable_flow.runtime import Run, workflows
 from durable_flow.runtime._functions.versions import group_by_name, version_of
 from durable_flow.runtime.execution.replay_check import replay
 from durable_flow.runtime.history._held import held_at
+
+type Function = Callable[[Run[Never]], Awaitable[object]]
+type Functions = Mapping[str, Function] | Iterable[Function] | Function
 
 # The checks of these writers count how often the code outside steps runs, as a dry run does too.
 # `test_stored_replays.py` opens their stores itself.
@@ -40,12 +44,10 @@ class Replays:
         self.checked: set[str] = set()
         self.refusals: list[str] = []
 
-    async def check(self, store, functions) -> None:
+    async def check(self, store: Durable, functions: Functions) -> None:
         """Replays the workflows with these functions, and with a new patch above each."""
-        if not offers(store, Catalog):  # a split store cannot list its workflows
-            return
         named = _by_name(functions)
-        for one in await workflows(store, limit=1000):
+        for one in await _listed_in(store):
             function = named.get(one.workflow.partition("/")[0])
             is_done = one.workflow in self.checked or one.workflow.startswith(self._changed)
             if function is None or is_done:
@@ -59,19 +61,25 @@ class Replays:
                         self.refusals.append(f"{one.state}: {replayed}")
 
 
-def _by_name(functions) -> Mapping:
+async def _listed_in(store: object) -> Iterable[Listed]:
+    """Returns nothing for a split store, which cannot list its workflows."""
+    return await workflows(store, limit=1000) if offers(store, Catalog) else ()
+
+
+def _by_name(functions: Functions) -> Mapping[str, Function]:
     if isinstance(functions, Mapping):
-        return functions
-    several = functions if isinstance(functions, list | tuple) else [functions]
+        return cast("Mapping[str, Function]", functions)
+    is_several = isinstance(functions, list | tuple)
+    several = cast("Iterable[Function]", functions if is_several else [functions])
     return group_by_name(getattr(one, "workflow", one) for one in several) or {}
 
 
-def _with_patch(function):
+def _with_patch(function: Function) -> Function | None:
     """Returns `None` for an entity and for versions, which nothing may wrap."""
     if hasattr(function, "_run_line") or version_of(function) != 1:
         return None
 
-    async def patched(run):
+    async def patched(run: Run[Never]) -> object:
         await run.patched("added since")
         return await function(run)
 

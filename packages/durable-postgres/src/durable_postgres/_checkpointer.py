@@ -232,9 +232,8 @@ class PostgresCheckpointer:
         if keys and self.connections.is_plain:
             params = workflow, json.dumps(keys)
             ((found, values),) = await self.connections.call(_sql.EXCERPT_SHORT, params)
-            short = by_key(found or [], values)
-            if None not in short.values():
-                return short
+            if None not in cast("list[str | None]", values or []):
+                return by_key(found or [], values)
         rows = await self.connections.call(_sql.EXCERPT_OF_KEYS, (keys, workflow), answer=READING)
         return {text(key): text(value) for key, value in rows}
 

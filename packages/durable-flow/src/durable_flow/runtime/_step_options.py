@@ -86,7 +86,7 @@ def _check_other_options(key: str, options: Options) -> None:
     options["failures"] = exception_types(key, options.get("failures") or ())
     for what in "within", "timeout":
         if (duration := options.get(what)) is not None:
-            check_duration(cast("timedelta", duration), what)  # also refuses other types
+            check_duration(duration, what)  # type: ignore[arg-type]  # also refuses other types
     if type(cancellable := options.get("cancellable", False)) is not bool:
         raise TypeError(f"step {key!r} was given cancellable={shortened(cancellable)}: write True")
     if options.get("at_most_once") and cancellable:

@@ -112,5 +112,5 @@ def _with_queues(store: Store, ability: str) -> Queues:
 async def is_queue_in_use(store: Store, queue: str) -> bool:
     """Returns whether a queue has a worker, a pause or an unfinished run."""
     seen, _ = await read_backlogs(store)
-    known = {one.queue for one in (*seen, *await read_profiles(store))}
+    known = {one.queue for one in seen} | {one.queue for one in await read_profiles(store)}
     return queue in known or bool((await WorkflowFilter(queue=queue).page(store, 1)).workflows)

@@ -348,6 +348,7 @@ class JobWorkflow[T](Workflow[Mapping[str, object] | None, T]):
 
     def _bind_stored(self, workflow: str, stored: object) -> None:
         stored = copy.deepcopy(stored)
+        given: dict[str, object] | datetime | None
         if self.signature.free_form and is_free_form(stored):
             given = self.signature.read(workflow, stored)
         else:

@@ -110,6 +110,7 @@ async def resume[E, T](
     known = Records(checkpointer, claim, records, observer)
     if force:
         await known.note(*force_request())
+    result = None
     while True:
         active = ActivePass(known, durable, interceptor=interceptor)
         try:

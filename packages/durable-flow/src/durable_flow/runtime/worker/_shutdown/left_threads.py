@@ -229,8 +229,8 @@ def _pool_of_this_thread() -> ThreadPoolExecutor | None:
 
     It reads the thread's first argument, because uvloop does not expose its default executor.
     """
-    with suppress(AttributeError, IndexError):
-        first: object = vars(threading.current_thread()).get("_args", ())[0]
+    with suppress(AttributeError, LookupError):
+        first: object = vars(threading.current_thread())["_args"][0]
         pool: object = first() if isinstance(first, weakref.ref) else None  # pyright: ignore[reportUnknownVariableType]
         if isinstance(pool, ThreadPoolExecutor) and hasattr(pool, "_max_workers"):
             return pool
