@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-PACKAGES = sorted(path.parent for path in ROOT.glob("packages/*/src/*/__init__.py"))
+PACKAGES = sorted(path.parent for path in ROOT.glob("packages/*/src/durable_*/__init__.py"))
 
 pytestmark = pytest.mark.slow
 

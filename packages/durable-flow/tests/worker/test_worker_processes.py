@@ -483,7 +483,7 @@ def test_a_first_process_with_threads_of_its_own_is_not_run_twice_and_warns(fold
     ("arguments", "at_import", "message"),
     [
         ("absent --store shop.db", "", "there is no module 'absent'"),
-        ("flows --store shop.db", "sys.exit(3)", "exited with status 3 before its worker began"),
+        ("flows --store shop.db", "os._exit(3)", "exited with status 3 before its worker began"),
         ("flows --store shop.db", "if NUMBER != '1': 1 / 0", "ZeroDivisionError"),
         ("flows --app durable_conformance.memory:MemoryDurable", "", "cannot share an in-memory"),
         ("flows --app flows:refusing", "", "worker: the role may not read the queue"),
