@@ -325,7 +325,7 @@ def test_chapter_12_deploys_the_patch_and_replay_refuses_the_step_without_it(she
     patched = file.read_text()
     file.write_text(patched.replace('await run.patched("fraud check")', "True"))
     printed = output_of(check.splitlines()[-2].removeprefix("$ "))
-    (shown,) = blocks(12, "text")
+    shown = blocks(12, "text")[0]
     for line in shown.splitlines():
         assert re.search(pattern(line), printed), printed
     file.write_text(patched)

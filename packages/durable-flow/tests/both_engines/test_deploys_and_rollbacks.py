@@ -698,3 +698,26 @@ async def test_a_note_that_the_store_never_answers_does_not_hide_the_failure(sho
     await shop.work("charge")
 
     assert "ConnectionError" in (await shop.store.failure(ORDER)).reason
+
+
+@pytest.mark.parametrize(("has_begun", "done"), [(True, ["pay"]), (False, ["charge"])])
+async def test_a_second_patch_closes_the_path_of_the_first(shop, has_begun, done):
+    """The guide's way back, where a rollback would leave out a step that has begun."""
+
+    async def closed(run):
+        is_new = not await run.patched("no bank") and await run.patched("bank")
+        await shop.code("pay packed?" if is_new else "charge packed?")(run)
+
+    opened = shop.patched("pay packed?", "charge packed?")
+    if has_begun:
+        shop.down = {"pay"}
+        await shop.work(opened)
+        shop.down = set()
+        assert await replay(shop.store, ORDER, closed)
+
+    await shop.work(closed)
+    assert await replay(shop.store, ORDER, opened)
+    await shop.pack()
+
+    assert await shop.work(opened) == DONE
+    assert shop.done == done
