@@ -55,6 +55,14 @@ async def retry_in_vain(store: Durable, workflow: str) -> None:
         await client.revive(store, workflow)
 
 
+async def retry_despite_loss(store: Durable, workflow: str) -> None:
+    """Retries a workflow as the release does after `AttemptLost`, where this code needs `force`."""
+    try:
+        await client.revive(store, workflow)
+    except getattr(errors, "RetryRefused", ()):
+        await client.revive(store, workflow, force=True)
+
+
 def look(function: Callable[..., Awaitable[object]], *args: object, at: float, **options: Any):
     """Is like `call`, and adds what the function returns to the effects."""
 

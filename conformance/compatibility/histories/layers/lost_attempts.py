@@ -4,7 +4,13 @@ from dataclasses import replace
 from datetime import timedelta
 
 from conformance.compatibility.histories.outside import Declined, do
-from conformance.compatibility.histories.script import OPERATOR, TWICE, Move, started
+from conformance.compatibility.histories.script import (
+    OPERATOR,
+    TWICE,
+    Move,
+    retry_despite_loss,
+    started,
+)
 from durable_flow import OutcomeUnknown, Retry, Run, StepFailed, workflow
 
 
@@ -48,7 +54,7 @@ SCRIPTS = [
     started(counted),
     started(counted).flaky("render"),
     started(counted).killed("render"),
-    started(counted).killed("render").down("render").retried(),
+    started(counted).killed("render").down("render").retried(revive=retry_despite_loss),
     started(counted).killed("render").cancelled("render"),
     started(only_attempt).killed("render"),
     started(wire),

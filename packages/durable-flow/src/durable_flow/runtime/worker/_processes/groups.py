@@ -17,7 +17,7 @@ def kill_group(group: int) -> None:
     semaphores. Only Linux lists the members of a group.
 
     It never stops the group first: if the caller then died, the guard would be stopped too, and
-    the group would stay for ever.
+    the group would stay forever.
     """
     if not _kill_all_but_trackers(group):
         # macOS refuses a group that has only zombies.
