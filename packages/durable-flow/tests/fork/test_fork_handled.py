@@ -1,16 +1,13 @@
 """A fork needs `force` to repeat a failure that its source may have compensated for."""
 
-import asyncio
-from contextlib import suppress
-
 import pytest
 from saga_shop import Shop
 from timed_family import ORDER
 from timed_world import in_virtual_time, seconds
 
 from durable_core import Cancelled, GiveUp, OutcomeUnknown, Retry, StepFailed
-from durable_flow.fork import fork
 from durable_core.errors import Misconfigured
+from durable_flow.fork import fork
 from durable_flow.runtime import cancel, result, signal
 from durable_flow.saga import Saga
 

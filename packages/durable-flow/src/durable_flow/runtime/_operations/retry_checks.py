@@ -30,12 +30,12 @@ from durable_flow.runtime.history._child_ids import is_group
 from durable_flow.runtime.history._children import started_by
 from durable_flow.runtime.history._held import held_at
 from durable_flow.runtime.history._lost_attempts import is_lost, unfinished_counted_steps
-from durable_flow.runtime.history._revivals import ends_with_reset, noted_steps
 from durable_flow.runtime.history._refusals import (
     force_request,
     standing_refusal,
     unrecorded_refusal,
 )
+from durable_flow.runtime.history._revivals import ends_with_reset, noted_steps
 
 _FORCE = "`durable retry --force`, or `force=True`"
 _IF_LOST = f"If it has, record its result with `durable supply --safe`. Otherwise use {_FORCE}"
